@@ -16,7 +16,7 @@ from functools import cache
 from importlib import import_module
 from io import BytesIO
 from tempfile import SpooledTemporaryFile
-from typing import IO, cast
+from typing import IO, NamedTuple, cast
 from urllib.parse import parse_qs, urlsplit
 
 import httpx
@@ -77,10 +77,14 @@ The value must stay below the server's idle timeout, which is 5 seconds in uvico
 """
 
 MAX_CONCURRENT_REQUESTS = 64
-"""At most this many requests run concurrently, and as many again for viewers. Each uses one thread."""
+"""At most this many requests run concurrently, and as many again for viewers. Each uses one thread.
 
-MAX_VIEWER_CONNECTIONS = {True: 36, False: 4}
-"""All viewers together may have this many small (True) and large (False) requests under way to one host.
+A viewer is an API caller with a read-only role.
+"""
+
+MAX_SMALL_VIEWER_REQUESTS = 36
+MAX_LARGE_VIEWER_REQUESTS = 4
+"""All viewers together may have this many small and large requests under way to one host.
 
 A host accepts 64 connections from another host by default, and the rest is for operators and for the daemon.
 """
@@ -129,15 +133,16 @@ class Peers:
     ) -> None:
         """Create a client that authenticates with the host certificate in the directory `pki`.
 
-        `addressed` is an optional function that returns the hosts with their addresses. That function must
-        not block, because it runs during the live migration of VMs.
+        `hosts` reads the complete records of all hosts. `addressed` is an optional faster function, whose
+        records need only contain the addresses. It must not block, because it runs during the live migration
+        of VMs.
         """
         self.host = host
-        self._hosts = hosts
-        self._addressed = addressed or hosts
+        self._read_hosts = hosts
+        self._read_addresses = addressed or hosts
         self._pki = pki
         self.members = KnownMembers(pki.cluster)
-        self._http = FileBackedCache(self._client, (pki.certificate, pki.key, pki.ca))
+        self._current_client = FileBackedCache(self._create_client, (pki.certificate, pki.key, pki.ca))
         self._threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers")
         self._viewer_threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers for viewers")
 
@@ -148,26 +153,26 @@ class Peers:
         """
         # Ignore certificate errors for now. They are raised again when a request is sent.
         with suppress(UserError):
-            self._http()
+            self._current_client()
         import_module("httpcore")  # Import httpcore now, so that the first request is not delayed.
 
     def known(self) -> Mapping[str, StoredHost]:
         """Return all hosts in the database by name, including the local host. Raises Unreachable."""
-        return self._hosts()
+        return self._read_hosts()
 
     def registered(self) -> Mapping[str, StoredHost]:
         """Return all hosts without loading the whole database. Raises Unreachable.
 
         The result does not say which topology versions the other hosts have applied.
         """
-        return self._addressed()
+        return self._read_addresses()
 
     def ask_all(self, peer_request: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
         """Send the same request to several hosts in parallel, by default to all remote hosts.
 
         Raises Unreachable if the host names cannot be read from the database.
         """
-        read_hosts = cache(self._addressed)  # Read the hosts' addresses only once for all requests.
+        read_hosts = cache(self._read_addresses)  # Read the hosts' addresses only once for all requests.
         recipients = read_hosts().keys() - {self.host} if hosts is None else hosts
         threads = self._viewer_threads if acts_for_viewer() else self._threads
         return {
@@ -180,50 +185,37 @@ class Peers:
 
         Raises Unreachable, or the error that the remote daemon reports.
         """
-        return self._ask(host, peer_request, self._addressed)
+        return self._ask(host, peer_request, self._read_addresses)
 
     def _ask(
         self, host: str, peer_request: PeerRequest, read_hosts: Callable[[], Mapping[str, StoredHost]]
     ) -> Reply:
         deadline = time.monotonic() + LIST_TIMEOUT + peer_request.seconds
-        response = self._open(host, self._address(host, read_hosts()), peer_request)
+        response = self._open(host, self._find_address(host, read_hosts()), peer_request)
         try:
             if response.is_error:
                 raise error_from_response(_read_error(response))
-            content = cast(IO[bytes], SpooledTemporaryFile(MAX_IN_MEMORY_BYTES))  # noqa: SIM115 - it is the result
-            for chunk in response.iter_raw():
-                content.write(chunk)
-                if content.tell() > MAX_REPLY_BYTES:
-                    raise Unreachable(f"the reply of host '{host}' is too large", "request less data")
-                if time.monotonic() > deadline:
-                    raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
+            body = _download_body(response, host, deadline)
         except httpx.TransportError as error:
             raise _unreachable_error(host, response.url.netloc.decode(), error) from error
         finally:
             response.close()
-        content.seek(0)
-        is_compressed = response.headers.get("content-encoding") == "gzip"
-        return Reply(
-            cast(IO[bytes], gzip.open(content)) if is_compressed else content, _next_page_cursor(response)
-        )
+        if response.headers.get("content-encoding") == "gzip":
+            body = cast(IO[bytes], gzip.open(body))  # noqa: SIM115 - it is the result
+        return Reply(body, _next_page_cursor(response))
 
     def open(self, host: str, peer_request: PeerRequest) -> httpx.Response:
         """Send a request and return the response as a stream, which the caller must close.
 
         Raises NotFound or Unreachable.
         """
-        return self._open(host, self._address(host, self._addressed()), peer_request)
+        return self._open(host, self._find_address(host, self._read_addresses()), peer_request)
 
     def _open(self, host: str, address: str, peer_request: PeerRequest) -> httpx.Response:
-        headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **peer_request.headers}
-        if peer_request.tenant:
-            headers[TENANT_HEADER] = peer_request.tenant
-        caller = CALLER.get()
-        if caller is not None:
-            headers[ORIGIN_HEADER] = f"{caller.user[0].value} {caller.user[1]}".strip()
+        headers = _request_headers(peer_request)
         query = [(name, value) for name, value in peer_request.query if name != "host"]
         try:
-            http = self._http()
+            http = self._current_client()
             request = http.build_request(
                 peer_request.method,
                 f"https://{address}{peer_request.path}",
@@ -253,7 +245,7 @@ class Peers:
         for threads in (self._threads, self._viewer_threads):
             threads.shutdown(wait=False, cancel_futures=True)
 
-    def _address(self, host: str, hosts: Mapping[str, StoredHost]) -> str:
+    def _find_address(self, host: str, hosts: Mapping[str, StoredHost]) -> str:
         if host not in hosts:
             raise NotFound(
                 f"unknown host '{host}'",
@@ -267,7 +259,7 @@ class Peers:
             )
         return hosts[host].address
 
-    def _client(self) -> httpx.Client:
+    def _create_client(self) -> httpx.Client:
         """Create an HTTPS client that uses this host's current certificate.
 
         Requests that are running on an earlier client continue. Raises UserError if this host has no
@@ -287,6 +279,14 @@ class Peers:
         return httpx.Client(transport=Transport(context), trust_env=False)
 
 
+class _PoolKey(NamedTuple):
+    """Requests share a connection pool if they agree in these properties."""
+
+    address: bytes
+    is_small: bool
+    for_viewers: bool
+
+
 class Transport(httpx.BaseTransport):
     """An HTTP transport with separate connection pools for small and large requests.
 
@@ -299,7 +299,7 @@ class Transport(httpx.BaseTransport):
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self._context = context
-        self._pools: dict[tuple[bytes, bool, bool], httpx.HTTPTransport] = {}
+        self._pools: dict[_PoolKey, httpx.HTTPTransport] = {}
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send an HTTP request. Raise httpx.TransportError if the connection fails.
@@ -308,7 +308,7 @@ class Transport(httpx.BaseTransport):
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
         for_viewers = acts_for_viewer()
-        key = (request.url.netloc, is_small, for_viewers)
+        key = _PoolKey(request.url.netloc, is_small, for_viewers)
         pool = self._pools.get(key)
         if pool is None:
             # With `setdefault`, two threads that get here at the same time use the same pool.
@@ -326,7 +326,8 @@ class Transport(httpx.BaseTransport):
         return pool.handle_request(request)
 
     def _create_pool(self, is_small: bool, for_viewers: bool) -> httpx.HTTPTransport:
-        max_connections = MAX_VIEWER_CONNECTIONS[is_small] if for_viewers else None
+        viewer_limit = MAX_SMALL_VIEWER_REQUESTS if is_small else MAX_LARGE_VIEWER_REQUESTS
+        max_connections = viewer_limit if for_viewers else None
         limits = httpx.Limits(max_connections=max_connections, keepalive_expiry=IDLE_TIMEOUT)
         options = WATCHED if is_small else KEEPALIVE_OPTIONS
         return httpx.HTTPTransport(self._context, trust_env=False, limits=limits, socket_options=options)
@@ -334,6 +335,31 @@ class Transport(httpx.BaseTransport):
     def close(self) -> None:
         for pool in list(self._pools.values()):
             pool.close()
+
+
+def _request_headers(peer_request: PeerRequest) -> dict[str, str]:
+    """Return the headers of a request, which also name the tenant and the user for which it is sent."""
+    headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **peer_request.headers}
+    if peer_request.tenant:
+        headers[TENANT_HEADER] = peer_request.tenant
+    caller = CALLER.get()
+    if caller is not None:
+        role, token_id = caller.user
+        headers[ORIGIN_HEADER] = f"{role.value} {token_id}".strip()
+    return headers
+
+
+def _download_body(response: httpx.Response, host: str, deadline: float) -> IO[bytes]:
+    """Copy the body, without decompressing it, into a temporary file that is ready for reading."""
+    body = cast(IO[bytes], SpooledTemporaryFile(MAX_IN_MEMORY_BYTES))  # noqa: SIM115 - it is the result
+    for chunk in response.iter_raw():
+        body.write(chunk)
+        if body.tell() > MAX_REPLY_BYTES:
+            raise Unreachable(f"the reply of host '{host}' is too large", "request less data")
+        if time.monotonic() > deadline:
+            raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
+    body.seek(0)
+    return body
 
 
 def _read_error(response: httpx.Response) -> httpx.Response:
@@ -376,10 +402,12 @@ def _describe_error(error: httpx.TransportError) -> str:
     if isinstance(error, httpx.RemoteProtocolError):
         return "the connection was closed without a reply"
     os_error = find_cause(error, OSError)
-    return str(error) if os_error is None else os_error.strerror or str(os_error)
+    if os_error is not None:
+        return os_error.strerror or str(os_error)
+    return str(error)
 
 
-def _next_page_cursor(answer: httpx.Response) -> str | None:
+def _next_page_cursor(response: httpx.Response) -> str | None:
     """Return the cursor of the next page from the response's Link header (RFC 8288), or None."""
-    link = answer.links.get("next", {}).get("url")
+    link = response.links.get("next", {}).get("url")
     return None if link is None else parse_qs(urlsplit(link).query)["cursor"][0]

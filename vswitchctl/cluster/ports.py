@@ -17,7 +17,7 @@ from vswitchctl.runtime.time_scale import scaled
 MAX_CONCURRENT_PROBES: Final = 64
 
 QUICK_TIMEOUT: Final = scaled(0.2)
-"""A probe gets only this many seconds if every run of `status` waits for it."""
+"""The timeout in seconds for probes that delay every run of `vswitchctl status`."""
 
 
 def is_listening(address: Socket, seconds: float = CONNECT_TIMEOUT) -> bool:
@@ -25,7 +25,7 @@ def is_listening(address: Socket, seconds: float = CONNECT_TIMEOUT) -> bool:
 
 
 def is_absent(ip: str) -> bool:
-    """Check whether no network interface of this host has an IP address."""
+    """Check whether `ip` is missing from this host's interfaces, by trying to bind a socket to it."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET) as probe:
             probe.bind((ip, 0))
@@ -35,31 +35,39 @@ def is_absent(ip: str) -> bool:
 
 
 def member_sockets(location: Location, *, from_member: bool) -> list[Socket]:
-    """Return the sockets of a member that a host needs. Only the other members need the Raft port."""
-    database = str(location.database_ip or location.ip)
-    raft = [(database, location.raft_port)] if from_member else []
-    return [(database, location.relay_port), *raft, location.daemon, location.service]
+    """Return the addresses and ports at which another host must reach a member of the cluster.
+
+    `from_member` says whether that host is a member too, because only members need the Raft port.
+    """
+    database_ip = str(location.database_ip or location.ip)
+    sockets: list[Socket] = [(database_ip, location.relay_port)]
+    if from_member:
+        sockets.append((database_ip, location.raft_port))
+    return [*sockets, location.daemon, location.service]
 
 
 def find_closed_ports(
     sockets: Mapping[str, Iterable[Socket]], seconds: float = CONNECT_TIMEOUT
 ) -> dict[str, tuple[int, ...]]:
     """Probe the sockets of several hosts at the same time, and return the closed ports of each host."""
+    probes_by_host = {}
     with ThreadPoolExecutor(MAX_CONCURRENT_PROBES) as threads:
-        probes = {
-            host: {port: threads.submit(is_listening, (ip, port), seconds) for ip, port in addresses}
-            for host, addresses in sockets.items()
-        }
-    return {
-        host: tuple(sorted(port for port, probe in ports.items() if not probe.result()))
-        for host, ports in probes.items()
-    }
+        for host, addresses in sockets.items():
+            probes_by_host[host] = {
+                port: threads.submit(is_listening, (ip, port), seconds) for ip, port in addresses
+            }
+    closed_ports = {}
+    for host, probes in probes_by_host.items():
+        closed_ports[host] = tuple(sorted(port for port, probe in probes.items() if not probe.result()))
+    return closed_ports
 
 
 def find_listening_servers(addresses: Iterable[str]) -> tuple[str, ...]:
     """Return the database servers, such as 'ssl:192.0.2.1:6643', that accept a connection at once."""
-    places = {address: member_address(address) for address in addresses}
-    sockets = {address: [(str(place.address), place.port)] for address, place in places.items()}
+    sockets: dict[str, list[Socket]] = {}
+    for address in addresses:
+        server = member_address(address)
+        sockets[address] = [(str(server.address), server.port)]
     closed_ports = find_closed_ports(sockets, QUICK_TIMEOUT)
     return tuple(address for address, ports in closed_ports.items() if not ports)
 

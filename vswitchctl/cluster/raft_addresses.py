@@ -33,6 +33,8 @@ def read_addresses(file: Path) -> set[str]:
     """Return the addresses in a log's latest configuration. Raises UserError and OSError."""
     servers: Mapping[str, str] = {}
     for _, record in _read_records(file):
+        # A log entry that changes the membership has "servers", and a snapshot has "prev_servers".
+        # Both map server IDs to addresses. Any other record leaves the configuration as it is.
         servers = record.get("servers") or record.get("prev_servers") or servers
     return set(servers.values())
 
@@ -40,11 +42,12 @@ def read_addresses(file: Path) -> set[str]:
 def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes]:
     for text, record in _read_records(file):
         changes = _changed_fields(record, addresses)
-        if changes:
-            changed = json.dumps(record | changes, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
-            yield _header(changed) + changed
-        else:
-            yield _header(text) + text
+        new_text = _encode_record(record | changes) if changes else text
+        yield _header(new_text) + new_text
+
+
+def _encode_record(record: Mapping[str, Any]) -> bytes:
+    return json.dumps(record, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
 
 
 def _read_records(file: Path) -> Iterator[tuple[bytes, dict[str, Any]]]:
@@ -66,20 +69,23 @@ def _read_records(file: Path) -> Iterator[tuple[bytes, dict[str, Any]]]:
 
 
 def _changed_fields(record: Mapping[str, Any], addresses: Mapping[str, str]) -> dict[str, Any]:
-    def replaced(address: str) -> str:
+    """Return those fields of a record that contain addresses, with the new addresses filled in."""
+
+    def new_address(address: str) -> str:
         return addresses.get(address, address)
 
-    changes: dict[str, Any] = {
-        key: {server: replaced(address) for server, address in record[key].items()}
-        for key in ("servers", "prev_servers")
-        if key in record
-    }
+    changes: dict[str, Any] = {}
+    for key in ("servers", "prev_servers"):
+        if key in record:
+            changes[key] = {server_id: new_address(address) for server_id, address in record[key].items()}
     if "local_address" in record:
-        changes["local_address"] = replaced(record["local_address"])
+        changes["local_address"] = new_address(record["local_address"])
     if "remote_addresses" in record:
-        changes["remote_addresses"] = [replaced(address) for address in record["remote_addresses"]]
+        changes["remote_addresses"] = [new_address(address) for address in record["remote_addresses"]]
     return changes
 
 
 def _header(text: bytes) -> bytes:
-    return CLUSTER_HEADER + f"{len(text)} {hashlib.sha1(text, usedforsecurity=False).hexdigest()}\n".encode()
+    """Return the line that precedes a record: 'OVSDB CLUSTER <length> <hash>'."""
+    checksum = hashlib.sha1(text, usedforsecurity=False).hexdigest()
+    return CLUSTER_HEADER + f"{len(text)} {checksum}\n".encode()

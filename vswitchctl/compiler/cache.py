@@ -22,6 +22,17 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 Arguments = tuple[Any, ...]
+
+_ItemEntry = tuple[Any, ...]
+"""An entry of `Items` is (function, arguments, result), in a plain tuple for speed.
+
+The entry of a group has the entries of its members as a fourth element.
+"""
+
+# These entries stand in for a key that the previous run did not use. They match no function.
+_NO_ITEM: _ItemEntry = (None, None, None)
+_NO_GROUP: _ItemEntry = (None, None, None, None)
+
 Comparison = bool | Callable[[Any, Any], bool]
 
 
@@ -64,8 +75,6 @@ def step(*inputs: Value[Any], compare: Comparison = False) -> Callable[[Callable
     return lambda function: Step(function, *inputs, compare=compare)
 
 
-# For speed, an entry of `Items` is a plain tuple of the function, its arguments and its result. The entry of
-# a group has the entries of its members as a fourth element.
 class Items:
     """A cache for individual items, such as ports, within one compile step.
 
@@ -73,18 +82,18 @@ class Items:
     are unequal to those of the previous run. Unused items are dropped after each run.
     """
 
-    def __init__(self, previous: Mapping[Hashable, Arguments] | None = None) -> None:
+    def __init__(self, previous: Mapping[Hashable, _ItemEntry] | None = None) -> None:
         self._previous = previous or {}
-        self.entries: dict[Hashable, Arguments] = {}
+        self.entries: dict[Hashable, _ItemEntry] = {}
 
     def get(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
         """Call `function(*arguments)` and cache the result under `key`.
 
         If the function and the arguments are unchanged, return the cached result instead.
         """
-        entry = self._previous.get(key)
-        if entry is not None and entry[0] is function and entry[1] == arguments:
-            result: T = entry[2]
+        old_function, old_arguments, old_result = self._previous.get(key, _NO_ITEM)
+        if old_function is function and old_arguments == arguments:
+            result: T = old_result
         else:
             refuse_hidden_inputs(function)
             result = function(*arguments)
@@ -98,14 +107,15 @@ class Items:
         `function` runs only if the arguments have changed. Its first argument is a separate cache for the
         individual items.
         """
-        entry = self._previous.get(key)
-        if entry is None or entry[0] is not function or entry[1] != arguments:
+        old_function, old_arguments, old_result, member_entries = self._previous.get(key, _NO_GROUP)
+        if old_function is function and old_arguments == arguments:
+            result: T = old_result
+        else:
             refuse_hidden_inputs(function)
-            members = Items(None if entry is None else entry[3])
-            entry = function, arguments, function(members, *arguments), members.entries
-        # Store the newest arguments with the result and the entries of the members.
-        self.entries[key] = function, arguments, *entry[2:]
-        result: T = entry[2]
+            members = Items(member_entries)
+            result = function(members, *arguments)
+            member_entries = members.entries
+        self.entries[key] = function, arguments, result, member_entries
         return result
 
 
@@ -126,9 +136,11 @@ class SameObjects:
 
 
 class _Entry(NamedTuple):
+    """The latest run of a step. For an input, the only argument is the object that was last set."""
+
     arguments: Arguments
     result: Any
-    items: Mapping[Hashable, Arguments] | None = None
+    items: Mapping[Hashable, _ItemEntry] | None = None
 
 
 class Cache:
@@ -137,8 +149,7 @@ class Cache:
     def __init__(self) -> None:
         # The entry for `ITEMS` is only a placeholder, because each step gets its own `Items` cache.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
-        # The values that are up to date.
-        self._current: set[Value[Any]] = {ITEMS}
+        self._up_to_date: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}
         # The steps that have each value as an input.
         self._readers = defaultdict[Value[Any], list[Value[Any]]](list)
@@ -146,36 +157,44 @@ class Cache:
     def set(self, value: Value[T], content: T) -> None:
         """Store `content` in the cache under the key `value`."""
         previous = self._entries.get(value)
-        if previous is None or previous.arguments[0] is not content:
-            self._store(value, _Entry((content,), content))
-            if previous is not None and self._entries[value].result is not previous.result:
-                self._expire_readers(value)
-            self._current.add(value)
+        if previous is not None and previous.arguments[0] is content:
+            return
+        self._store(value, _Entry(arguments=(content,), result=content))
+        # `_store` keeps the previous result if the new content compares equal to it.
+        has_changed = previous is not None and self._entries[value].result is not previous.result
+        if has_changed:
+            self._expire_readers(value)
+        self._up_to_date.add(value)
 
     def get(self, value: Value[T]) -> T:
         """Return an up-to-date result, running the compile steps whose inputs have changed.
 
         Exceptions are not cached.
         """
-        if value not in self._current:
+        if value not in self._up_to_date:
             self._refresh(value)
-            self._current.add(value)
+            self._up_to_date.add(value)
         result: T = self._entries[value].result
         return result
 
     def _refresh(self, value: Value[Any]) -> None:
+        """Bring the inputs of a step up to date, and run the step if one of them has changed."""
         if value not in self._recipes:
-            self._recipes[value] = value.recipe()
-            _, sources = self._recipes[value]
-            for source in sources:
-                self._readers[source].append(value)
+            self._register_step(value)
         function, inputs = self._recipes[value]
         arguments = tuple(map(self.get, inputs))
         previous = self._entries.get(value)
         if previous is None or not same(previous.arguments, arguments):
             items = Items(None if previous is None else previous.items)
-            result = function(*[items if argument is ITEMS else argument for argument in arguments])
+            with_item_cache = [items if argument is ITEMS else argument for argument in arguments]
+            result = function(*with_item_cache)
             self._store(value, _Entry(arguments, result, items.entries))
+
+    def _register_step(self, value: Value[Any]) -> None:
+        function, inputs = value.recipe()
+        self._recipes[value] = function, inputs
+        for source in inputs:
+            self._readers[source].append(value)
 
     def _store(self, value: Value[Any], entry: _Entry) -> None:
         previous = self._entries.get(value)
@@ -186,6 +205,6 @@ class Cache:
 
     def _expire_readers(self, value: Value[Any]) -> None:
         for reader in self._readers[value]:
-            if reader in self._current:
-                self._current.remove(reader)
+            if reader in self._up_to_date:
+                self._up_to_date.remove(reader)
                 self._expire_readers(reader)

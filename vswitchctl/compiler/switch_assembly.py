@@ -34,8 +34,9 @@ def _networks(
     learning: frozenset[str],
     amendments: Amendments[SwitchNetworks],
 ) -> dict[str, tuple[SwitchNetwork, ...]]:
+    """Return the networks of each bridge, sorted by tag, after the features have amended them."""
     networks = {
-        (bridge, name): _network(plan, numbers, bridge, name, learns=name in learning)
+        (bridge, name): _build_network(plan, numbers, bridge, name, learns=name in learning)
         for name in plan.paths
         for bridge in plan.bridges_of(name)
     }
@@ -46,38 +47,43 @@ def _networks(
     return {bridge: tuple(sorted(by_bridge[bridge], key=attrgetter("tag"))) for bridge in plan.bridges}
 
 
-def _network(
+def _build_network(
     plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str, *, learns: bool
 ) -> SwitchNetwork:
+    """Describe the network `name` on one bridge, including the ports to which it floods."""
     ends = plan.attached_ends(name, bridge)
-    branches = plan.branches(name, bridge)
+    # An uplink that is shared with the host has a second port, which leads to the host's IP stack.
     ends += [plan.host_ends[end] for end in ends if end in plan.host_ends]
+    branches = plan.branches(name, bridge)
 
     def flood_ports(without_overlay: str | None = None) -> tuple[int, ...]:
-        switches = (branch.switch for branch in branches if branch.mesh != without_overlay)
-        return numbers_towards(numbers, bridge, (*ends, *switches))
+        neighbours = (branch.switch for branch in branches if branch.mesh != without_overlay)
+        return numbers_towards(numbers, bridge, (*ends, *neighbours))
 
+    # Split horizon: a frame that arrives from an overlay (`mesh`) is not flooded back into it.
     overlays = sorted({branch.mesh for branch in branches if branch.mesh})
     declared = plan.topology.networks[name]
     return SwitchNetwork(
-        plan.tags[name],
-        plan.owner(Section.NETWORKS.id(name)),
-        learns,
-        flood_ports(),
-        declared.mac_ageing,
-        split=tuple((plan.meshes[overlay], flood_ports(overlay)) for overlay in overlays),
+        tag=plan.tags[name],
+        owner=plan.owner(Section.NETWORKS.id(name)),
+        learns=learns,
+        flood=flood_ports(),
+        ageing=declared.mac_ageing,
+        split=tuple((plan.meshes[overlay], flood_ports(without_overlay=overlay)) for overlay in overlays),
         tenant=declared.tenant,
     )
 
 
-def _on_bridge(values: _BridgeValues, bridge: str) -> dict[str, Any]:
+def _values_for_bridge(values: _BridgeValues, bridge: str) -> dict[str, Any]:
+    """Return the values of one bridge, by the name of the field or feature."""
     return {name: by_bridge[bridge] for name, by_bridge in values.items() if bridge in by_bridge}
 
 
 @step(Collected(lambda _, hooks: hooks.results))
 def _feature_results(results: _BridgeValues) -> dict[str, Mapping[str, Any]]:
+    """Regroup {feature: {bridge: result}} as {bridge: {feature: result}}."""
     bridges = set[str]().union(*results.values())
-    return {bridge: _on_bridge(results, bridge) for bridge in bridges}
+    return {bridge: _values_for_bridge(results, bridge) for bridge in bridges}
 
 
 @step(forwarding_plan, compare=True)
@@ -112,7 +118,7 @@ def switches_for_meters(
             sent_on=macs[bridge].sent_on,
             networks=networks[bridge],
             features=results.get(bridge, NO_FEATURE_RESULTS),
-            **_on_bridge(feature_fields, bridge),
+            **_values_for_bridge(feature_fields, bridge),
         )
         for bridge, owner in bridges
     )
@@ -124,13 +130,15 @@ def switches_for_meters(
     Collected(lambda name, hooks: {name: hooks.extra_switches}),
 )
 def switches_for_flows(
-    switches: Sequence[Switch], feature_fields: _BridgeValues, extra: Mapping[str, Sequence[Switch]]
+    switches: Sequence[Switch],
+    feature_fields: _BridgeValues,
+    helpers_by_feature: Mapping[str, Sequence[Switch]],
 ) -> tuple[Switch, ...]:
     """Return a complete description of each bridge, from which the OpenFlow apps generate flows.
 
     The result includes helper bridges that the topology does not declare.
     """
-    complete = [replace(switch, **_on_bridge(feature_fields, switch.name)) for switch in switches]
-    for helpers in extra.values():
+    complete = [replace(switch, **_values_for_bridge(feature_fields, switch.name)) for switch in switches]
+    for helpers in helpers_by_feature.values():
         complete += helpers
     return tuple(complete)

@@ -64,19 +64,22 @@ def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
 
 
 class _NamespaceLink(NamedTuple):
-    """The veth pair and the port that connect an interface of a namespace to a bridge."""
+    """The veth pair and the port that connect an interface of a namespace to a bridge.
 
-    name: str
+    End `a` of the veth pair is the bridge's port, and end `b` is inside the namespace.
+    """
+
+    veth_name: str
     veth: VethSpec
-    place: tuple[str, str]
-    key: PortKey
+    bridge_and_end: tuple[str, str]
+    port_key: PortKey
     port: OvsPortSpec
 
 
 def add_links(builder: WiringBuilder, items: Items) -> None:
     """Add the devices of all topology links to the builder. Links to VMs are queued for later."""
     nodes = builder.topology.nodes
-    topology = builder.topology.name
+    topology_name = builder.topology.name
     mtus = builder.mtus
     tx_checksum = builder.tx_checksum
     for link in builder.topology.links:
@@ -85,35 +88,42 @@ def add_links(builder: WiringBuilder, items: Items) -> None:
         # An end has the form 'node:interface' or 'node'.
         first = nodes[ends[0].partition(":")[0]]
         second = nodes[ends[1].partition(":")[0]]
-        devices = items.get(ends, _namespace_link, topology, link, first, second, mtus, tx_checksum)
+        # The most common link, from a namespace to a bridge, is cached. All others take the general path.
+        devices = items.get(ends, _namespace_link, topology_name, link, first, second, mtus, tx_checksum)
         if devices is None or devices.veth.b.namespace not in builder.netlink.namespaces:
             _add_link(builder, link)
             continue
-        name, veth, place, key, port = devices
-        builder.netlink.veths[name] = veth
-        builder.ovs.ports[key] = port
-        builder.ports[place] = key
+        veth_name, veth, bridge_and_end, port_key, port = devices
+        builder.netlink.veths[veth_name] = veth
+        builder.ovs.ports[port_key] = port
+        builder.ports[bridge_and_end] = port_key
 
 
 def _namespace_link(
     topology: str, link: Link, first: Node, second: Node, mtus: Mapping[str, int], tx_checksum: bool
 ) -> _NamespaceLink | None:
     """Return the devices of a link between a namespace and a bridge, or None for any other link."""
-    for (end, bridge), node, peer in ((link.ends, first, second), (link.ends[::-1], second, first)):
-        interface = node.interfaces.get(split_end(end).interface) if has_own_namespace(node) else None
-        if interface is not None and isinstance(peer, Bridge):
-            owner = Owner(topology, Section.LINKS.id(link_name(link)))
-            device = device_name(topology, end, bridge)
-            inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
-            veth = VethSpec(owner, VethEnd(ROOT, device, inside.mtu), inside)
-            return _NamespaceLink(
-                name=owner.text,
-                veth=veth,
-                place=(bridge, end),
-                key=PortKey(bridge, device),
-                port=OvsPortSpec(owner),
-            )
-    return None
+    if isinstance(second, Bridge):
+        node = first
+        end, bridge = link.ends
+    elif isinstance(first, Bridge):
+        node = second
+        bridge, end = link.ends
+    else:
+        return None
+    interface = node.interfaces.get(split_end(end).interface) if has_own_namespace(node) else None
+    if interface is None:
+        return None
+    owner = Owner(topology, Section.LINKS.id(link_name(link)))
+    device = device_name(topology, end, bridge)
+    inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
+    return _NamespaceLink(
+        veth_name=owner.text,
+        veth=VethSpec(owner, VethEnd(ROOT, device, inside.mtu), inside),
+        bridge_and_end=(bridge, end),
+        port_key=PortKey(bridge, device),
+        port=OvsPortSpec(owner),
+    )
 
 
 def _namespace_end(
@@ -132,13 +142,12 @@ def _namespace_end(
 
 
 def _add_link(builder: WiringBuilder, link: Link) -> None:
+    """Add the devices of a link, or record the reason why it cannot have any."""
     owner = Owner(builder.topology.name, Section.LINKS.id(link_name(link)))
-    if builder.remarks:
-        for end in link.ends:
-            missing = builder.remarks.get(Owner(builder.topology.name, Section.NODES.id(split_end(end).node)))
-            if missing is not None:
-                _report_missing_device(builder, link, owner, missing)
-                return
+    missing = _find_node_remark(builder, link)
+    if missing is not None:
+        _report_missing_device(builder, link, owner, missing)
+        return
     if any(_has_only_vlans(builder, end) for end in link.ends):
         return
     for end in link.ends:
@@ -148,6 +157,17 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
             builder.remarks[Owner(owner.topology, Section.INTERFACES.id(end))] = builder.remarks[owner]
             return
     _add_link_devices(builder, link, owner)
+
+
+def _find_node_remark(builder: WiringBuilder, link: Link) -> Remark | None:
+    """Return the remark about one of a link's nodes, which says why the node's device is missing."""
+    if not builder.remarks:
+        return None
+    for end in link.ends:
+        node_owner = Owner(builder.topology.name, Section.NODES.id(split_end(end).node))
+        if node_owner in builder.remarks:
+            return builder.remarks[node_owner]
+    return None
 
 
 def _add_link_devices(builder: WiringBuilder, link: Link, owner: Owner) -> None:
@@ -181,7 +201,7 @@ def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, mis
 def _add_patch(builder: WiringBuilder, link: Link, owner: Owner) -> None:
     port_names = {end: builder.device_name(end, peer) for end, peer in link.ways}
     for end, peer in link.ways:
-        builder.add_port(end, peer, port_names[end], OvsPortSpec(owner, "patch", port_names[peer]))
+        builder.add_port(end, peer, port_names[end], OvsPortSpec(owner, type="patch", peer=port_names[peer]))
 
 
 def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
@@ -193,20 +213,25 @@ def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.add_port(end, peer, builder.device_name(end, peer), OvsPortSpec(owner))
 
 
-def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
+def _veth_end(builder: WiringBuilder, end: str, peer: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
-        node = builder.topology.nodes[end]
-        master = (node.device or end) if isinstance(node, LinuxBridge) else None
-        # Disable checksum offload on links from a Linux bridge to the userspace datapath.
-        leads_to_ovs = master is not None and isinstance(builder.topology.nodes.get(other), Bridge)
-        return VethEnd(
-            ROOT,
-            builder.device_name(end, other),
-            builder.link_mtu(end, other),
-            master=master,
-            tx_checksum=builder.tx_checksum or not leads_to_ovs,
-        )
-    inside = _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
-    is_of_host = type(builder.topology.nodes[split_end(end).node]) is HostPort
-    return replace(inside, namespace=ROOT) if is_of_host else inside
+        return _bridge_end(builder, end, peer)
+    veth_end = _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
+    is_host_port = type(builder.topology.nodes[split_end(end).node]) is HostPort
+    return replace(veth_end, namespace=ROOT) if is_host_port else veth_end
+
+
+def _bridge_end(builder: WiringBuilder, bridge: str, peer: str) -> VethEnd:
+    """Return the settings of the veth device that is a port of an Open vSwitch or Linux bridge."""
+    node = builder.topology.nodes[bridge]
+    master = (node.device or bridge) if isinstance(node, LinuxBridge) else None
+    # Disable checksum offload on links from a Linux bridge to the userspace datapath.
+    leads_to_ovs = master is not None and isinstance(builder.topology.nodes.get(peer), Bridge)
+    return VethEnd(
+        namespace=ROOT,
+        name=builder.device_name(bridge, peer),
+        mtu=builder.link_mtu(bridge, peer),
+        master=master,
+        tx_checksum=builder.tx_checksum or not leads_to_ovs,
+    )

@@ -1,4 +1,7 @@
-"""Connect the TAP devices and the VLAN interfaces of VMs to their bridges."""
+"""Connect the TAP devices and the VLAN interfaces of VMs to their bridges.
+
+A `Vif` is the state of a NIC as libvirt reports it, whereas a `_Nic` is what the topology declares.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +52,9 @@ class _HostInputs(NamedTuple):
 class _Nic(NamedTuple):
     """A NIC as the topology describes it.
 
+    - `end` is its end of the link, in the form 'node:MAC'.
+    - `bridge` and `switch` are the name and the node of the bridge at the other end.
+    - `owner` identifies the link.
     - `tagged` lists its VLAN interfaces.
     - `is_coming` is true if the VM belongs to another host, and may migrate to this one.
     """
@@ -69,29 +75,22 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
     `settings` is the layout without its nodes and links. Do not modify the result, because it shares data
     with the builder `fixed`.
     """
-    builder = copy(fixed)
-    builder.facts = replace(fixed.facts, vms=vms)
-    builder.netlink = replace(fixed.netlink, taps={})
-    builder.ovs = replace(fixed.ovs, ports=dict(fixed.ovs.ports))
-    builder.detours = []
-    builder.ports = dict(fixed.ports)
-    builder.remarks = dict(fixed.remarks)
-    builder.refused = dict(fixed.refused)
-    # The class is both the cache key and the function, so equal inputs give the same object again.
-    # That speeds up the comparison of the inputs for each NIC.
+    builder = _copy_builder(fixed, vms)
+    # The cache returns the same object for equal inputs, which makes the comparison for each NIC fast.
     host = items.get(
-        _HostInputs, _HostInputs, settings, fixed.facts, fixed.mtus, fixed.tx_checksum, vms.admission
+        _HostInputs,  # The cache key.
+        _HostInputs,  # The function to call.
+        settings,
+        fixed.facts,
+        fixed.mtus,
+        fixed.tx_checksum,
+        vms.admission,
     )
     for nic in items.get(_Nic, _list_nics, fixed):
+        # The direct lookup is only a shortcut. `vms.vif` also explains why a NIC is unavailable.
         vif = vms.vifs.get(nic.key) or vms.vif(nic.key)
         held = vms.held.get(nic.owner.text) if vms.held else None
-        nic_wiring = items.get(nic.end, _wire_nic, host, nic, vif, held)
-        builder.netlink.taps.update(nic_wiring.netlink.taps)
-        builder.ovs.ports.update(nic_wiring.ovs.ports)
-        builder.ports.update(nic_wiring.ports)
-        builder.remarks.update(nic_wiring.remarks)
-        builder.refused.update(nic_wiring.refused)
-        builder.detours += nic_wiring.detours
+        _merge_nic_wiring(builder, items.get(nic.end, _wire_nic, host, nic, vif, held))
     if builder.detours:
         detour_veths = {detour.pair.owner.text: detour.pair for detour in builder.detours}
         builder.netlink = replace(builder.netlink, veths=fixed.netlink.veths | detour_veths)
@@ -112,6 +111,28 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
     )
 
 
+def _copy_builder(fixed: WiringBuilder, vms: VmFacts) -> WiringBuilder:
+    """Return a copy to which the NICs can be added without changing the cached builder `fixed`."""
+    builder = copy(fixed)
+    builder.facts = replace(fixed.facts, vms=vms)
+    builder.netlink = replace(fixed.netlink, taps={})
+    builder.ovs = replace(fixed.ovs, ports=dict(fixed.ovs.ports))
+    builder.detours = []
+    builder.ports = dict(fixed.ports)
+    builder.remarks = dict(fixed.remarks)
+    builder.refused = dict(fixed.refused)
+    return builder
+
+
+def _merge_nic_wiring(builder: WiringBuilder, nic_wiring: WiringBuilder) -> None:
+    builder.netlink.taps.update(nic_wiring.netlink.taps)
+    builder.ovs.ports.update(nic_wiring.ovs.ports)
+    builder.ports.update(nic_wiring.ports)
+    builder.remarks.update(nic_wiring.remarks)
+    builder.refused.update(nic_wiring.refused)
+    builder.detours += nic_wiring.detours
+
+
 def _list_nics(fixed: WiringBuilder) -> list[_Nic]:
     nodes = fixed.topology.nodes
     nics = []
@@ -120,9 +141,17 @@ def _list_nics(fixed: WiringBuilder) -> list[_Nic]:
             name, mac = split_end(end)
             node = nodes[name]
             if type(node) is Vm:
-                key = VifKey(node.domain, mac)
-                tagged = fixed.tagged.get(end, [])
-                nics.append(_Nic(end, key, node, bridge, nodes[bridge], owner, tagged, end in fixed.coming))
+                nic = _Nic(
+                    end=end,
+                    key=VifKey(node.domain, mac),
+                    node=node,
+                    bridge=bridge,
+                    switch=nodes[bridge],
+                    owner=owner,
+                    tagged=fixed.tagged.get(end, []),
+                    is_coming=end in fixed.coming,
+                )
+                nics.append(nic)
     return nics
 
 
@@ -138,10 +167,11 @@ def _wire_nic(host: _HostInputs, nic: _Nic, vif: Vif, held: Vif | None) -> Wirin
     return builder
 
 
-def _bridge_after_release(vif: Vif, wanted: str) -> str:
+def _bridge_after_release(vif: Vif, wanted: str = "") -> str:
     """Return the Linux bridge to which libvirt last attached a TAP device.
 
-    The daemon moves the device back to that bridge when it stops managing the device.
+    The daemon moves the device back to that bridge when it stops managing the device. `wanted` is the
+    Linux bridge, if any, to which the daemon itself attaches the device.
     """
     is_unmoved = vif.master in ("", wanted, without_settings(vif.linux_bridge))
     return vif.linux_bridge if is_unmoved else vif.master
@@ -153,42 +183,60 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
     `held` describes the device in a Linux bridge while libvirt does not reply.
     """
     end = nic.end
-    bridge = nic.bridge
-    switch = nic.switch
-    owner = nic.owner
     if end in builder.coming and not vif.ours:
         return  # Skip a VM that runs elsewhere, even if a local VM has the same name.
-    in_linux_bridge = isinstance(switch, LinuxBridge)
-    device = (switch.device or bridge) if isinstance(switch, LinuxBridge) else bridge
-    if in_linux_bridge and not vif.device:
-        vif = held or vif
-    lost = "" if in_linux_bridge else _describe_lost_protection(builder, end, vif)
-    if lost and vif.device and not vif.ours:
-        builder.refuse(Section.INTERFACES.id(end), owner, lost)
+    if isinstance(nic.switch, LinuxBridge):
+        bridge_device = nic.switch.device or nic.bridge
+        lost_warning = ""
+        if held and not vif.device:
+            vif = held
+    else:
+        bridge_device = nic.bridge
+        lost_warning = _describe_lost_protection(builder, end, vif)
+    if lost_warning and vif.device and not vif.ours:
+        builder.refuse(Section.INTERFACES.id(end), nic.owner, lost_warning)
         return
+
     if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
         # libvirt has changed the NIC's network. Disconnect the NIC until the topology is updated.
-        builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
+        _claim_tap(builder, vif, nic.owner)
         vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
-    elif refusal := _find_refusal(builder, end, vif, device):
+    elif refusal := _find_refusal(builder, end, vif, bridge_device):
         # Keep the TAP device out of libvirt's Linux bridge, which may lead to the LAN.
-        builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
+        _claim_tap(builder, vif, nic.owner)
         if end in builder.coming:
             return
         vif = replace(vif, status="pending", reason=refusal)
-    elif vif.device and not in_linux_bridge:
-        marks = VifMarks(vif.interface_id, nic.key.mac, vif.vm, nic.key.domain, vif.ovs_bridge)
-        port = vif.device
-        if needs_detour(vif) and not builder.tx_checksum:
-            mtu = max(vif.mtu, builder.link_mtu(end, bridge))
-            builder.detours.append(build_detour(builder.topology.name, end, bridge, owner, mtu))
-            port = builder.detours[-1].port
-        builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
-        builder.add_port(bridge, end, port, OvsPortSpec(owner, vif=marks))
-        vif = _with_checksum_warning(builder, vif, bridge)
+    elif vif.device and isinstance(nic.switch, LinuxBridge):
+        vif = _plug_into_linux_bridge(builder, vif, bridge_device, nic.owner)
     elif vif.device:
-        vif = _tap_in_linux_bridge(builder, vif, device, owner)
-    _record_nic_status(builder, end, owner, vif, lost)
+        _plug_into_ovs_bridge(builder, nic, vif)
+        vif = _with_checksum_warning(builder, vif, nic.bridge)
+    _record_nic_status(builder, end, nic.owner, vif, lost_warning)
+
+
+def _claim_tap(builder: WiringBuilder, vif: Vif, owner: Owner) -> None:
+    """Manage a TAP device without attaching it to any Linux bridge."""
+    builder.netlink.taps[vif.device] = TapSpec(owner, former=_bridge_after_release(vif))
+
+
+def _plug_into_ovs_bridge(builder: WiringBuilder, nic: _Nic, vif: Vif) -> None:
+    """Add the NIC's port, which is its TAP device or a veth device that completes the checksums."""
+    marks = VifMarks(
+        iface_id=vif.interface_id,
+        attached_mac=nic.key.mac,
+        vm_id=vif.vm,
+        domain=nic.key.domain,
+        former=vif.ovs_bridge,
+    )
+    port = vif.device
+    if needs_detour(vif) and not builder.tx_checksum:
+        mtu = max(vif.mtu, builder.link_mtu(nic.end, nic.bridge))
+        detour = build_detour(builder.topology.name, nic.end, nic.bridge, nic.owner, mtu)
+        builder.detours.append(detour)
+        port = detour.port
+    _claim_tap(builder, vif, nic.owner)
+    builder.add_port(nic.bridge, nic.end, port, OvsPortSpec(nic.owner, vif=marks))
 
 
 def _with_checksum_warning(builder: WiringBuilder, vif: Vif, bridge: str) -> Vif:
@@ -226,19 +274,21 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         vif = builder.facts.vms.vif(VifKey(node.domain, interface))
         if end in builder.coming and not vif.ours:
             continue
-        _record_nic_status(builder, end, owner, vif, "")
-        device = builder.ports.get((bridge, carrier_of(end)))
-        if device is None:
+        _record_nic_status(builder, end, owner, vif, lost_warning="")
+        nic_port = builder.ports.get((bridge, carrier_of(end)))
+        if nic_port is None:
             continue
+        # Tagged frames go from the NIC's port to `far`, and enter the bridge again through `near`.
         near = builder.device_name(bridge, end)
         far = builder.device_name(end, bridge)
-        builder.add_port(bridge, end, near, OvsPortSpec(owner, "patch", far))
-        tagged = Owner(builder.topology.name, Section.INTERFACES.id(end))
-        builder.ovs.ports[PortKey(bridge, far)] = OvsPortSpec(tagged, "patch", near)
-        builder.vlans[bridge, end] = VlanPorts(device, PortKey(bridge, far), tag_of(interface))
+        far_port = PortKey(bridge, far)
+        builder.add_port(bridge, end, near, OvsPortSpec(owner, type="patch", peer=far))
+        interface_owner = Owner(builder.topology.name, Section.INTERFACES.id(end))
+        builder.ovs.ports[far_port] = OvsPortSpec(interface_owner, type="patch", peer=near)
+        builder.vlans[bridge, end] = VlanPorts(device=nic_port, far=far_port, vid=tag_of(interface))
 
 
-def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) -> None:
+def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost_warning: str) -> None:
     """Record the problems of a VM's NIC, so that they appear in the status of the topology."""
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
@@ -247,28 +297,28 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
     node = builder.topology.nodes[node_name]
     if interface is None or not isinstance(node, Vm):
         return
-    remark = _nic_remark(builder, end, find_largest_mtu_network(node, name, builder.mtus), vif, lost)
+    remark = _nic_remark(builder, end, find_largest_mtu_network(node, name, builder.mtus), vif, lost_warning)
     if remark is not None:
         builder.remarks[Owner(builder.topology.name, Section.INTERFACES.id(end))] = remark
 
 
-def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: str) -> Remark | None:
+def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost_warning: str) -> Remark | None:
     """Return the status and the warnings of a VM's NIC, or None if there is nothing to report.
 
-    `lost` is an optional warning, for example that the NIC's libvirt filter has no effect.
+    `lost_warning` is an optional warning, for example that the NIC's libvirt filter has no effect.
     """
     unprotected = explain_unenforced_policy(builder.topology, end, vif)
     if unprotected:
         return Remark("failed", f"{unprotected}; {BYPASS_REMEDY}")
     if vif.status != "in-sync":
-        return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost)))
+        return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost_warning)))
     mtu_warning = "; ".join(describe_mtu_problem(vif.mtu, network, builder.mtus[network]) or ())
-    protection_warning = f"{lost} ({NEXT_START_WARNING})" if lost else ""
+    protection_warning = f"{lost_warning} ({NEXT_START_WARNING})" if lost_warning else ""
     reason = join_sentences((vif.reason, mtu_warning, protection_warning))
     return Remark("in-sync", reason) if reason else None
 
 
-def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
+def _plug_into_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
     """Attach a VM's TAP device to a Linux bridge, unless libvirt has already attached it there."""
     if vif.ovs_bridge:
         ovs_bridge = without_settings(vif.ovs_bridge)

@@ -30,7 +30,9 @@ SWITCH_TIMEOUT = scaled(60.0)
 REMOTE_SWITCH_TIMEOUT = scaled(10.0)
 """The timeout in seconds for cleaning up remote switches."""
 
-NO_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
+NO_SWITCH = ObservedOvs(
+    owned=OvsState(), ofports={}, errors={}, names={}, datapath_types=frozenset(), foreign=()
+)
 
 
 def delete_networks(settings: Settings) -> list[str]:
@@ -40,7 +42,8 @@ def delete_networks(settings: Settings) -> list[str]:
     """
     settings.make_directories()
     has_switch = _start_switch(settings)
-    for link in settings.ovs_rundir.glob(LINK_PATTERN):  # The system's run directory outlives a purge.
+    # Delete our links from Open vSwitch's run directory, which a purge keeps if it belongs to the system.
+    for link in settings.ovs_rundir.glob(LINK_PATTERN):
         link.unlink()
     has_libvirt = _can_load_libvirt()
     if has_switch and has_libvirt:
@@ -51,8 +54,10 @@ def delete_networks(settings: Settings) -> list[str]:
 
 
 def _undo_host_settings(settings: Settings) -> list[str]:
-    mtus = [f"MTU of {name}: {reason}" for name, reason in restore_original_mtus(settings.run_dir).items()]
-    return mtus + _delete_wireguard(settings) + _stop_forwarding()
+    """Restore the MTUs, delete WireGuard and stop forwarding. Return a message for each failure."""
+    mtu_errors = restore_original_mtus(settings.run_dir)
+    failures = [f"MTU of {device}: {reason}" for device, reason in mtu_errors.items()]
+    return failures + _delete_wireguard(settings) + _stop_forwarding()
 
 
 def _delete_wireguard(settings: Settings) -> list[str]:
@@ -115,14 +120,14 @@ def _delete_with_loop(settings: Settings) -> list[str]:
             stack=stack,
         )
         last_pass = loop.finish(REMOTE_SWITCH_TIMEOUT)
-        if not last_pass.stale:
+        if not last_pass.stale:  # `stale` is the reason why the pass could not finish, if any.
             loop.ovs.set_zone_timeouts({})
         if loop.domains is not None:
             remove_own_networks(loop.domains)
-    failures = []
+    failures = [last_pass.stale] if last_pass.stale else []
     for outcome in last_pass.outcomes.values():
         failures += [f"{owner.text}: {reason}" for owner, reason in outcome.failures.items()]
-    return [last_pass.stale, *failures] if last_pass.stale else failures
+    return failures
 
 
 def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevices) -> list[str]:
@@ -130,11 +135,14 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
 
     This is the fallback for hosts on which Open vSwitch or the libvirt library is not installed.
     """
-    ServiceDriver().retire(())
+    ServiceDriver().retire(())  # Keep no dnsmasq process.
     with ExitStack() as stack:
         netlink = stack.enter_context(closing(NetlinkDriver()))
         switch = stack.enter_context(closing(OvsdbDriver(settings.ovs_remote))) if has_switch else None
-        plan = plan_wiring(NetlinkState(), OvsState(), netlink.read(), switch.read() if switch else NO_SWITCH)
+        observed_devices = netlink.read()
+        observed_switch = switch.read() if switch else NO_SWITCH
+        # The desired state is empty, so the plan deletes everything that vswitchctl owns.
+        plan = plan_wiring(NetlinkState(), OvsState(), observed_devices, observed_switch)
         failures = netlink.apply(plan.underlay_down)
         if switch is not None:
             failures += switch.apply(plan.ovs_down)

@@ -40,7 +40,7 @@ EARLIER_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin")
 """systemd looks for a command in these directories before /usr/bin: "Command lines" in systemd.service(5)."""
 
 CHECKSUMS: Final = Path("/etc/vswitchctl/.defaults.md5")
-"""update-etc records here the checksum that each file in /etc has until it is edited."""
+"""The script update-etc records here the original checksums of our files in /etc, to detect edits."""
 
 OWN_DIRECTORIES: Final = ("/etc/vswitchctl", "/usr/lib/vswitchctl", "/usr/share/vswitchctl")
 
@@ -50,7 +50,8 @@ PROGRAM_TIMEOUT: Final = scaled(60.0)
 def install(command: Path, settings: Settings, report: launch.Report, tell: launch.Report) -> None:
     """Install or update the system files, enable the services, and start or restart the daemon.
 
-    `command` is the path of the script that pip has created. Every refusal comes before the first change.
+    `command` is the path of the script that pip has created. All checks run before the first change.
+    `report` announces each step as it begins, and `tell` shows a message to the user.
     """
     _check_host()
     _check_command(command)
@@ -81,11 +82,11 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
     if not Path(DEFAULTS).exists():
         tell("The service is not installed.")
         return
-    nics = sorted(BootRecords(settings.state_dir, settings.run_dir).shared.read())
-    if nics:
+    shared_nics = sorted(BootRecords(settings.state_dir, settings.run_dir).shared.read())
+    if shared_nics:
         raise Conflict(
-            f"cannot uninstall the service, because the host shares {', '.join(nics)} with a bridge and "
-            "would be unreachable after the next boot",
+            f"cannot uninstall the service, because the host shares {', '.join(shared_nics)} with a bridge "
+            "and would be unreachable after the next boot",
             "remove the uplink from its topology, or delete all networks with 'vswitchctl down --purge'",
         )
     if not launch.is_started_by_up(settings):
@@ -137,14 +138,18 @@ def _check_command(command: Path) -> None:
             "without the environment variables of your shell",
             "install vswitchctl in a virtual environment, and run bin/vswitchctl of that environment",
         )
-    others = [Path(directory, LINK.name) for directory in EARLIER_DIRECTORIES]
-    for other in (*others, LINK):
-        # `install` replaces its own link. The directories are resolved, because one may link to /usr/bin.
-        is_own_link = LINK.is_symlink() and other.parent.resolve() == LINK.parent.resolve()
-        if other.exists() and not is_own_link and not other.samefile(command):
+    for directory in (*EARLIER_DIRECTORIES, LINK.parent):
+        candidate = Path(directory, LINK.name)
+        if candidate.exists() and not _is_own_link(candidate) and not candidate.samefile(command):
             raise Conflict(
-                f"systemd would start {other} instead of {command}", "uninstall one of the two commands"
+                f"systemd would start {candidate} instead of {command}", "uninstall one of the two commands"
             )
+
+
+def _is_own_link(command: Path) -> bool:
+    """Check whether a command is the link of an earlier installation, which `install` replaces."""
+    # The directories are resolved, because one such as /usr/sbin may link to /usr/bin.
+    return LINK.is_symlink() and command.parent.resolve() == LINK.parent.resolve()
 
 
 def _check_requirements() -> None:
@@ -152,12 +157,17 @@ def _check_requirements() -> None:
     hooks = read_hook_state()
     if hooks.lacks_tc:
         raise UserError("the libvirt hooks and the boot service need the program tc", install_remedy(TC))
-    # A later run restores no deleted hook, and `doctor` reports the hooks that are still there.
-    if hooks.is_denied_by_selinux and not CHECKSUMS.exists():
+    # Only the first installation adds the hooks, because a later one does not restore a deleted file.
+    # After that, `doctor` reports the hooks that SELinux forbids.
+    if hooks.is_denied_by_selinux and _is_first_installation():
         raise UserError(
             "with the hooks of vswitchctl, libvirt could start no network, because SELinux forbids hooks",
             f"{SELINUX_REMEDY}, and repeat this command",
         )
+
+
+def _is_first_installation() -> bool:
+    return not CHECKSUMS.exists()
 
 
 def _install_files(command: Path, tell: launch.Report) -> None:
@@ -179,8 +189,9 @@ def _install_files(command: Path, tell: launch.Report) -> None:
 
 def _delete_files() -> Iterator[tuple[str, str]]:
     """Delete the system files, and yield the path of each file that stays, with the reason."""
-    # The record also lists the files that only an earlier release has installed.
-    for line in CHECKSUMS.read_text().splitlines() if CHECKSUMS.exists() else ():
+    # Each line is '<MD5 checksum> <path>'. The list includes files that only an earlier release installed.
+    lines = CHECKSUMS.read_text().splitlines() if CHECKSUMS.exists() else []
+    for line in lines:
         checksum, path = line.split(maxsplit=1)
         file = Path(path)
         if file.is_symlink() or (file.exists() and _checksum(file) != checksum):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
+from typing import NamedTuple
 
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
@@ -18,13 +19,23 @@ EXPIRY_WARNING_DAYS = 30
 _finding = partial(FindingView, area="certificates", check="certificates")
 
 
+class Fault(NamedTuple):
+    """A problem with a certificate. `description` continues a sentence that begins with the file's path."""
+
+    level: str
+    description: str
+    remedy: str
+
+
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     """Check every TLS certificate of this host. Yield nothing if the host uses no certificates."""
     has_faults = False
     for certificate in facts.certificates:
-        for level, fault, remedy in faults(certificate, facts.kernel.now):
+        for fault in faults(certificate, facts.kernel.now):
             has_faults = True
-            yield _finding(level=level, found=f"{certificate.path} {fault}", remedy=remedy)
+            yield _finding(
+                level=fault.level, found=f"{certificate.path} {fault.description}", remedy=fault.remedy
+            )
     if facts.certificates and not has_faults:
         days = min(days_left(certificate, facts.kernel.now) for certificate in facts.certificates)
         yield _finding(
@@ -34,11 +45,6 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 f"{len(facts.certificates)})"
             ),
         )
-
-
-def _describe_unusable(reason: str) -> str:
-    """Return the error text for an unusable certificate. The caller prepends the file's path."""
-    return f"is unusable: {reason}"
 
 
 def days_left(certificate: CertificateFact, now: float) -> int:
@@ -51,15 +57,16 @@ def _remedy(certificate: CertificateFact) -> str:
     command = (
         f"VSWITCHCTL_PKI_DIR={certificate.home} vswitchctl pki" if certificate.home else "vswitchctl pki"
     )
-    if certificate.is_managed and not certificate.unknown:
+    is_unreadable = bool(certificate.unknown)
+    if certificate.is_managed and not is_unreadable:
         return (
             "the daemon renews this certificate when it can reach a member. Run 'vswitchctl restart' on this "
             "host, and then 'vswitchctl cluster status' on a member"
         )
-    if not certificate.host:
+    if not certificate.host:  # It is not a host certificate.
         return "get a new certificate from the CA that issued this certificate"
-    if certificate.authority:
-        if certificate.unknown:
+    if certificate.authority:  # This host has the CA's key.
+        if is_unreadable:
             return f"run: {command} issue --here"
         return f"to renew the certificate, run: {command} rotate"
 
@@ -75,46 +82,41 @@ def _remedy(certificate: CertificateFact) -> str:
     return f"on the host that has the CA's key, run '{command} {issue}', then unpack the archive on this host"
 
 
-def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str, str]]:
-    """Yield the severity, description and remedy of each problem with a certificate."""
+def faults(certificate: CertificateFact, now: float) -> Iterator[Fault]:
+    """Yield each problem with a certificate."""
     remedy = _remedy(certificate)
     if certificate.unknown:
-        yield "error", f"cannot be read: {certificate.unknown}", remedy
+        yield Fault("error", f"cannot be read: {certificate.unknown}", remedy)
         return
+    yield from _date_faults(certificate, now, remedy)
+    for mismatch in _describe_mismatches(certificate):
+        yield Fault("error", f"is unusable: {mismatch}", remedy)
+
+
+def _date_faults(certificate: CertificateFact, now: float, remedy: str) -> Iterator[Fault]:
     if certificate.starts > now:
         start = datetime.fromtimestamp(certificate.starts, UTC)
         clock = datetime.fromtimestamp(now, UTC)
-        yield (
+        yield Fault(
             "error",
             f"is not valid before {start:%Y-%m-%d %H:%M} UTC",
             f"if it is not {clock:%Y-%m-%d %H:%M} UTC now, correct this host's clock. Otherwise, {remedy}",
         )
     days = days_left(certificate, now)
     if days < 0:
-        yield "error", f"expired {counted(-days, 'day')} ago", remedy
+        yield Fault("error", f"expired {counted(-days, 'day')} ago", remedy)
     elif days < EXPIRY_WARNING_DAYS:
-        yield "warning", f"expires in {counted(days, 'day')}", remedy
+        yield Fault("warning", f"expires in {counted(days, 'day')}", remedy)
+
+
+def _describe_mismatches(certificate: CertificateFact) -> Iterator[str]:
+    """Yield a message if the certificate does not fit its private key, its CA or this host."""
     # `key` and `ca` hold the results of two checks. None means that the check was not made.
     if certificate.key is False:
-        yield (
-            "error",
-            _describe_unusable("the certificate does not match the private key in the same directory"),
-            remedy,
-        )
+        yield "the certificate does not match the private key in the same directory"
     if certificate.ca is False:
-        yield (
-            "error",
-            _describe_unusable(
-                "the certificate is not signed by the ca.crt in the same directory, so other hosts reject it"
-            ),
-            remedy,
-        )
+        yield "the certificate is not signed by the ca.crt in the same directory, so other hosts reject it"
     if certificate.host and certificate.name != certificate.host:
         yield (
-            "error",
-            _describe_unusable(
-                f"the certificate was issued for host '{certificate.name}', but this host is "
-                f"'{certificate.host}'"
-            ),
-            remedy,
+            f"the certificate was issued for host '{certificate.name}', but this host is '{certificate.host}'"
         )

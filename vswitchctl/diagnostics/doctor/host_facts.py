@@ -33,6 +33,14 @@ MODULES = {
 
 SYSCTLS = ("net.ipv4.conf.all.rp_filter",)
 
+_MODULE_FILE = re.compile(r"([\w-]+)\.ko[.\w]*(?::|$)", re.MULTILINE)
+"""This pattern extracts 'veth' from a line such as 'kernel/drivers/net/veth.ko' or '.../veth.ko.xz:'."""
+
+_IFREQ = struct.Struct("16sI12x")
+"""struct ifreq has 16 bytes for the NUL-terminated name of a device, followed by the MTU and padding."""
+
+_MAX_DEVICE_NAME_BYTES = 15
+
 _SIOCGIFMTU = 0x8921
 """This ioctl request reads the MTU of a device. It is defined in linux/sockios.h."""
 
@@ -70,9 +78,11 @@ def _list_installed_modules() -> Iterator[str]:
     directory = Path("/lib/modules", os.uname().release)
     for file in ("modules.dep", "modules.builtin"):
         with contextlib.suppress(OSError):
-            # Extract 'veth' from a line such as 'kernel/drivers/net/veth.ko' or '.../veth.ko.xz:'.
-            names = re.findall(r"([\w-]+)\.ko[.\w]*(?::|$)", (directory / file).read_text(), re.MULTILINE)
-            yield from (name.replace("-", "_") for name in names if name.replace("-", "_") in MODULES)
+            listing = (directory / file).read_text()
+            for file_stem in _MODULE_FILE.findall(listing):
+                module = file_stem.replace("-", "_")  # A module's name has '_' where its file may have '-'.
+                if module in MODULES:
+                    yield module
 
 
 def _list_built_in_modules() -> Iterator[str]:
@@ -82,6 +92,7 @@ def _list_built_in_modules() -> Iterator[str]:
 
 
 def _read_capabilities() -> int:
+    """Return the bit mask of this process's capabilities, from a line such as 'CapEff: 000001ffffffffff'."""
     match = re.search(r"^CapEff:\s*([0-9a-f]+)$", Path("/proc/self/status").read_text(), re.MULTILINE)
     return int(match[1], 16) if match else 0
 
@@ -125,7 +136,7 @@ def file_fact(path: Path, kind: Literal["directory", "socket", "database"]) -> F
         status = path.stat()
     except FileNotFoundError:
         return FileFact(path, kind)
-    return FileFact(path, kind, stat.S_IMODE(status.st_mode), status.st_uid, status.st_size)
+    return FileFact(path, kind, mode=stat.S_IMODE(status.st_mode), uid=status.st_uid, size=status.st_size)
 
 
 def device_mtus(names: Collection[str]) -> dict[str, int]:
@@ -136,10 +147,10 @@ def device_mtus(names: Collection[str]) -> dict[str, int]:
 
 def _read_mtus(ioctl_socket: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
     for name in names:
-        # struct ifreq has 16 bytes for the NUL-terminated name, followed by the MTU.
-        request = struct.pack("16sI12x", name.encode()[:15], 0)
+        request = _IFREQ.pack(name.encode()[:_MAX_DEVICE_NAME_BYTES], 0)
         with contextlib.suppress(OSError):  # Skip a missing device. Another check reports it.
-            yield name, struct.unpack_from("16xI", fcntl.ioctl(ioctl_socket, _SIOCGIFMTU, request))[0]
+            _, mtu = _IFREQ.unpack_from(fcntl.ioctl(ioctl_socket, _SIOCGIFMTU, request))
+            yield name, mtu
 
 
 def absent_addresses(settings: Settings) -> dict[str, str]:
@@ -150,11 +161,13 @@ def absent_addresses(settings: Settings) -> dict[str, str]:
     """
     peer_addresses = [] if settings.has_joined_cluster else settings.peer_listen.split()
     listen_settings = {"api_listen": settings.api_addresses, "peer_listen": peer_addresses}
-    absent = {
-        setting: ", ".join(filter(is_absent, map(_parse_address, texts)))
-        for setting, texts in listen_settings.items()
-    }
-    return {setting: addresses for setting, addresses in absent.items() if addresses}
+    absent_by_setting = {}
+    for setting, texts in listen_settings.items():
+        addresses = [_parse_address(text) for text in texts]
+        absent = ", ".join(address for address in addresses if is_absent(address))
+        if absent:
+            absent_by_setting[setting] = absent
+    return absent_by_setting
 
 
 def _parse_address(text: str) -> str:

@@ -28,6 +28,17 @@ ID_DIGITS: Final = 4
 ovsdb-server and `vswitchctl db status` abbreviate IDs in the same way.
 """
 
+SPLIT_REMEDY: Final = (
+    "choose the database cluster that you want to keep, and apply your topology files on a host of that "
+    "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
+    "ADDRESS MEMBER"
+)
+"""The instructions for merging two database clusters after a split brain.
+
+The user must apply the topology files first, because a joining host deletes all networks that its new cluster
+lacks.
+"""
+
 
 def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
     """Report split brain and clock skew between the hosts.
@@ -61,18 +72,6 @@ def _check_unfiltered_members(views: Sequence[HostView]) -> Iterator[FindingView
             )
 
 
-SPLIT_REMEDY: Final = (
-    "choose the database cluster that you want to keep, and apply your topology files on a host of that "
-    "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
-    "ADDRESS MEMBER"
-)
-"""The instructions for merging two database clusters after a split brain.
-
-The user must apply the topology files first, because a joining host deletes all networks that its new cluster
-lacks.
-"""
-
-
 def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
     """Return an error message if the hosts use separate database clusters, and otherwise ''.
 
@@ -103,22 +102,24 @@ def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str,
     The argument is {host name: (database, host address)}. `database` is either a cluster UUID or the address
     of a database server.
     """
+    # A member reports the UUID of its cluster, whereas a client reports the addresses of its servers.
     cluster_by_member_ip = {
         _strip_port(address): database
         for database, address in followed.values()
         if _is_cluster_uuid(database)
     }
-    hosts_by_database = defaultdict(list)
+    hosts_by_cluster = defaultdict(list)
     for host, (database, _) in sorted(followed.items()):
-        cluster = database
-        if ":" in database:  # The host is a client, so it belongs to the cluster of its first server.
-            cluster = cluster_by_member_ip.get(hosts_of(database)[0], "")
+        is_client = ":" in database
+        if is_client:
+            first_server_ip = hosts_of(database)[0]
+            cluster = cluster_by_member_ip.get(first_server_ip, "")
+        else:
+            cluster = database
         if cluster:
-            hosts_by_database[cluster].append(host)
-    return {
-        cluster: tuple(hosts)
-        for cluster, hosts in sorted(hosts_by_database.items(), key=lambda pair: pair[1])
-    }
+            hosts_by_cluster[cluster].append(host)
+    # The hosts were added in sorted order, so the clusters are ordered by their first host.
+    return {cluster: tuple(hosts) for cluster, hosts in hosts_by_cluster.items()}
 
 
 def _is_cluster_uuid(database: str) -> bool:
@@ -136,12 +137,7 @@ def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) 
 
     The comparison allows for the round-trip time of the request.
     """
-    offsets = {}
-    for view in views:
-        if view.time is not None:
-            # An accurate clock shows a time between `asked` and `answered`, and gets the offset 0.
-            nearest_accurate_time = min(max(view.time, asked), answered)
-            offsets[view.name] = view.time - nearest_accurate_time
+    offsets = _clock_offsets(views, asked, answered)
     if not offsets:
         return
     median_offset = median_low(offsets.values())
@@ -150,19 +146,33 @@ def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) 
     ]
     for host, offset in offsets.items():
         if host not in accurate_hosts:
-            skew = offset - median_offset
-            peers = ", ".join(accurate_hosts)
-            yield FindingView(
-                area="kernel",
-                check="clock",
-                level="warning",
-                found=(
-                    f"the clock of host {host} is {abs(skew):.0f} seconds ahead of the clock of {peers}"
-                    if skew > 0
-                    else f"the clock of host {host} is {abs(skew):.0f} seconds behind the clock of {peers}"
-                ),
-                remedy=(
-                    f"synchronise the clock of host {host} with chrony or 'timedatectl set-ntp true', "
-                    "because certificates and logs depend on the correct time"
-                ),
-            )
+            yield _skew_warning(host, offset - median_offset, accurate_hosts)
+
+
+def _clock_offsets(views: Iterable[HostView], asked: float, answered: float) -> dict[str, float]:
+    """Return by how many seconds the clock of each host is ahead of the local clock."""
+    offsets = {}
+    for view in views:
+        if view.time is not None:
+            # An accurate clock shows a time between `asked` and `answered`, and gets the offset 0.
+            nearest_accurate_time = min(max(view.time, asked), answered)
+            offsets[view.name] = view.time - nearest_accurate_time
+    return offsets
+
+
+def _skew_warning(host: str, skew: float, accurate_hosts: Iterable[str]) -> FindingView:
+    peers = ", ".join(accurate_hosts)
+    return FindingView(
+        area="kernel",
+        check="clock",
+        level="warning",
+        found=(
+            f"the clock of host {host} is {abs(skew):.0f} seconds ahead of the clock of {peers}"
+            if skew > 0
+            else f"the clock of host {host} is {abs(skew):.0f} seconds behind the clock of {peers}"
+        ),
+        remedy=(
+            f"synchronise the clock of host {host} with chrony or 'timedatectl set-ntp true', "
+            "because certificates and logs depend on the correct time"
+        ),
+    )

@@ -1,10 +1,14 @@
-"""Summarise the faults and configuration errors of all hosts in one status report."""
+"""Summarise the faults and configuration errors of all hosts in one status report.
+
+A `PartView` is the share of one topology that one host applies. In contrast, the totals in
+`StatusView.parts` count the parts of the network, such as uplinks, that the health checks observe.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.part_counts import count_hidden_parts, count_parts
@@ -25,6 +29,14 @@ SWITCH_CHECKS: Final = frozenset({"ovs-vswitchd", "Open vSwitch database"})
 """The `vswitchctl doctor` checks that duplicate the daemon's health check of Open vSwitch."""
 
 
+class _HostEntity(NamedTuple):
+    """An object of a topology on one host."""
+
+    host: str
+    topology: str
+    entity: str
+
+
 def site_status(
     health: Sequence[HealthView],
     topologies: Iterable[str],
@@ -39,23 +51,18 @@ def site_status(
     """
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.is_about_open_vswitch}
-    faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
+    faulty_entities = {_HostEntity(fault.host, fault.topology, fault.entity) for fault in faults}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
-    # Both `doctor` and the health monitor detect a failed dnsmasq, so remove the duplicate report.
-    stopped_services = {
-        (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
-        for fault in faults
-        if fault.kind == "dhcp"
-    }
-    findings = [finding for finding in findings if (finding.host, finding.check) not in stopped_services]
+    distinct_findings = _without_dhcp_duplicates(findings, faults)
+    parts_with_switch = [part for part in parts if part.host not in stopped_switches]
     problems = [
         *group_faults(faults),
-        *_sync_problems([part for part in parts if part.host not in stopped_switches], faulty_entities),
-        *_doctor_problems(findings, stopped_switches),
+        *_sync_problems(parts_with_switch, faulty_entities),
+        *_doctor_problems(distinct_findings, stopped_switches),
     ]
     names = set(topologies)
     not_in_sync = {part.topology for part in parts if part.status is not Status.IN_SYNC} | silent_topologies
-    warnings = [finding for finding in findings if finding.level == "warning" and not finding.cause]
+    warnings = [finding for finding in distinct_findings if finding.level == "warning" and not finding.cause]
     return StatusView(
         healthy=not problems,
         problems=tuple(sorted(problems, key=lambda problem: SEVERITIES.index(problem.severity))),
@@ -64,6 +71,18 @@ def site_status(
         warnings=len(warnings),
         warning_checks=_hosts_by_check(warnings),
     )
+
+
+def _without_dhcp_duplicates(
+    findings: Iterable[FindingView], faults: Iterable[HealthView]
+) -> list[FindingView]:
+    """Remove the findings of `doctor` about a failed dnsmasq that the health monitor also reports."""
+    stopped_services = {
+        (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
+        for fault in faults
+        if fault.kind == "dhcp"
+    }
+    return [finding for finding in findings if (finding.host, finding.check) not in stopped_services]
 
 
 def _hosts_by_check(findings: Iterable[FindingView]) -> dict[str, tuple[str, ...]]:
@@ -80,14 +99,19 @@ def weigh_status(
     endpoints: Endpoints,
     subject: Subject | None = None,
 ) -> StatusView:
-    """Order the problems by their endpoints, and complete the totals. Keep only what concerns `subject`."""
+    """Put the problems that affect the most endpoints first, and add the totals of the health checks.
+
+    If `subject` is given, keep only the problems and the checks that concern it.
+    """
     affected_endpoints = endpoints.of_problems(status.problems, health)
     problems = []
     for problem, affected in zip(status.problems, affected_endpoints, strict=True):
         if subject is None or subject.is_concerned(problem.hosts, problem.topology, problem.entity, affected):
             problems.append(problem.model_copy(update={"endpoints": len(affected)}))
-    hidden = count_hidden_parts(health, intent) if subject is None else Counter()
-    if subject is not None:
+    if subject is None:
+        hidden = count_hidden_parts(health, intent)
+    else:
+        hidden = Counter()
         health = [
             view
             for view in health
@@ -122,9 +146,7 @@ def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int
     return [marked(part) for part in parts]
 
 
-def _links_of_faulty_vms(
-    parts: Iterable[PartView], faults: Iterable[HealthView]
-) -> set[tuple[str, str, str]]:
+def _links_of_faulty_vms(parts: Iterable[PartView], faults: Iterable[HealthView]) -> set[_HostEntity]:
     """Return the out-of-sync links of all faulty VM interfaces."""
     ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
     links = set()
@@ -132,48 +154,57 @@ def _links_of_faulty_vms(
         for status in part.entities:
             if not Section.LINKS.has(status.entity):
                 continue
-            link_ends = Section.LINKS.name_of(status.entity).split("--")
+            link_ends = Section.LINKS.name_of(status.entity).split("--")  # A link is named 'END--END'.
             if any((part.host, part.topology, end) in ends for end in link_ends):
-                links.add((part.host, part.topology, status.entity))
+                links.add(_HostEntity(part.host, part.topology, status.entity))
     return links
 
 
-def _sync_problems(
-    parts: Iterable[PartView], faulty_entities: Set[tuple[str, str, str]]
-) -> Iterator[ProblemView]:
+def _sync_problems(parts: Iterable[PartView], faulty_entities: Set[_HostEntity]) -> Iterator[ProblemView]:
     """Report the topologies that a host could not apply.
 
     Omit problems that a health check has already reported.
     """
     parts_by_reason: dict[tuple[str, Status, str], list[PartView]] = defaultdict(list)
     for part in parts:
-        unfinished = [entity for entity in part.entities if entity.status is part.status]
-        is_explained = bool(unfinished) and all(
-            (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
-        )
-        if part.status is not Status.IN_SYNC and not is_explained:
+        if part.status is not Status.IN_SYNC and not _is_explained(part, faulty_entities):
             # If a host's status is out of date, report one problem for all its topologies.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():
         hosts = tuple(sorted({part.host for part in similar_parts}))
-        subject = f"topology {topology}" if topology else "the configuration"
-        severity = "degraded" if topology else "unknown"
-        if status is Status.FAILED:
-            severity = "down"
-        yield ProblemView(
-            cause=f"sync:{topology}:{hosts[0]}",
-            kind="sync",
-            severity=severity,
-            reason=f"{subject} is not in sync ({status})" + (f": {reason}" if reason else ""),
-            remedy=(
-                f"Show the affected objects: vswitchctl show topology {topology}"
-                if topology
-                else f"Show the details: vswitchctl doctor --host {hosts[0]}"
-            ),
-            hosts=hosts,
-            topology=topology,
-        )
+        yield _sync_problem(topology, status, reason, hosts)
+
+
+def _is_explained(part: PartView, faulty_entities: Set[_HostEntity]) -> bool:
+    """Check whether a health check has reported every object that gives a part its status."""
+    unfinished = {
+        _HostEntity(part.host, part.topology, status.entity)
+        for status in part.entities
+        if status.status is part.status
+    }
+    return bool(unfinished) and unfinished.issubset(faulty_entities)
+
+
+def _sync_problem(topology: str, status: Status, reason: str, hosts: tuple[str, ...]) -> ProblemView:
+    """Describe hosts that are not in sync. An empty `topology` stands for all their topologies."""
+    if topology:
+        subject = f"topology {topology}"
+        severity = "down" if status is Status.FAILED else "degraded"
+        remedy = f"Show the affected objects: vswitchctl show topology {topology}"
+    else:
+        subject = "the configuration"
+        severity = "unknown"
+        remedy = f"Show the details: vswitchctl doctor --host {hosts[0]}"
+    return ProblemView(
+        cause=f"sync:{topology}:{hosts[0]}",
+        kind="sync",
+        severity=severity,
+        reason=f"{subject} is not in sync ({status})" + (f": {reason}" if reason else ""),
+        remedy=remedy,
+        hosts=hosts,
+        topology=topology,
+    )
 
 
 def _doctor_problems(findings: Iterable[FindingView], stopped_switches: Set[str]) -> Iterator[ProblemView]:

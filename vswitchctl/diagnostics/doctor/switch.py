@@ -24,30 +24,38 @@ _finding = partial(FindingView, area="switch")
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     switch = facts.switch
     yield _check_vswitchd(switch)
+    # `unknown` says why the database cannot be read, and `start` says how to start Open vSwitch.
     if switch.unknown:
         yield _finding(
-            check="Open vSwitch database", level="error", found=switch.unknown,
+            check="Open vSwitch database",
+            level="error",
+            found=switch.unknown,
             remedy=switch.start,
-        )  # fmt: skip
+        )
         return
     yield _finding(
         check="Open vSwitch database", level="ok", found=f"the database replies at {switch.remote}"
     )
     yield _check_version(switch)
-    yield _check_datapath(switch, "openvswitch" in facts.kernel.loaded)
+    yield _check_datapath(switch, is_module_loaded="openvswitch" in facts.kernel.loaded)
     yield _check_offload(switch)
     yield from _check_bridges(switch)
     yield _check_managers(switch)
-    if switch.connections is not None and any(bridge.datapath == "netdev" for bridge in switch.bridges):
-        yield check_connection_table("switch", *switch.connections, "ovs-appctl dpctl/ct-set-maxconns")
+    uses_userspace_datapath = any(bridge.datapath == "netdev" for bridge in switch.bridges)
+    if switch.connections is not None and uses_userspace_datapath:
+        used, maximum = switch.connections
+        yield check_connection_table("switch", used, maximum, "ovs-appctl dpctl/ct-set-maxconns")
 
 
 def _check_vswitchd(switch: SwitchFacts) -> FindingView:
-    if switch.vswitchd:
+    error = switch.vswitchd
+    if error:
         return _finding(
-            check="ovs-vswitchd", level="error", found=switch.vswitchd,
+            check="ovs-vswitchd",
+            level="error",
+            found=error,
             remedy=switch.start,
-        )  # fmt: skip
+        )
     return _finding(check="ovs-vswitchd", level="ok", found="ovs-vswitchd replies")
 
 
@@ -71,20 +79,27 @@ def _check_version(switch: SwitchFacts) -> FindingView:
     return _finding(check="version", level="ok", found=f"Open vSwitch {switch.version}")
 
 
-def _check_datapath(switch: SwitchFacts, module: bool) -> FindingView:
-    kinds = Counter(bridge.datapath or "system" for bridge in switch.bridges if bridge.owner is not None)
-    used = ", ".join(f"{kind} for {counted(count, 'bridge')}" for kind, count in sorted(kinds.items()))
-    loaded = (
-        "the openvswitch kernel module is loaded" if module else "the openvswitch kernel module is not loaded"
+def _check_datapath(switch: SwitchFacts, *, is_module_loaded: bool) -> FindingView:
+    """Check that the kernel module is loaded if a managed bridge uses the kernel datapath ('system')."""
+    bridge_counts = Counter(
+        bridge.datapath or "system" for bridge in switch.bridges if bridge.owner is not None
     )
-    if kinds["system"] and not module:
+    used = ", ".join(
+        f"{kind} for {counted(count, 'bridge')}" for kind, count in sorted(bridge_counts.items())
+    )
+    module_state = (
+        "the openvswitch kernel module is loaded"
+        if is_module_loaded
+        else "the openvswitch kernel module is not loaded"
+    )
+    if bridge_counts["system"] and not is_module_loaded:
         return _finding(
             check="datapath",
             level="error",
-            found=f"{used}, and {loaded}",
+            found=f"{used}, and {module_state}",
             remedy="load the kernel module: modprobe openvswitch",
         )
-    return _finding(check="datapath", level="ok", found=f"{used or 'no bridges yet'}; {loaded}")
+    return _finding(check="datapath", level="ok", found=f"{used or 'no bridges yet'}; {module_state}")
 
 
 def _check_offload(switch: SwitchFacts) -> FindingView:
@@ -92,7 +107,8 @@ def _check_offload(switch: SwitchFacts) -> FindingView:
     check = "hardware offload"
     if not switch.hardware_offload:
         return _finding(check=check, level="ok", found="off")
-    if switch.dpdk or any((bridge.datapath or "system") == "system" for bridge in switch.bridges):
+    uses_kernel_datapath = any((bridge.datapath or "system") == "system" for bridge in switch.bridges)
+    if switch.dpdk or uses_kernel_datapath:
         return _finding(
             check=check,
             level="warning",
@@ -121,13 +137,16 @@ def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
         if problems and bridge.owner is not None:
             all_ok = False
             yield _finding(
-                check="bridges", level="error", found=f"{bridge.name}: {', and '.join(problems)}",
+                check="bridges",
+                level="error",
+                found=f"{bridge.name}: {', and '.join(problems)}",
                 remedy=(
                     "find the other program that changes the settings of the bridge. While the vswitchctl "
                     "daemon is running, it restores the correct settings"
                 ),
-                topology=bridge.owner.topology, entity=bridge.owner.entity,
-            )  # fmt: skip
+                topology=bridge.owner.topology,
+                entity=bridge.owner.entity,
+            )
     if all_ok:
         yield _finding(
             check="bridges",

@@ -20,6 +20,9 @@ from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
 FieldMatches = Mapping[int, tuple[int, int]]
 """The match of a flow: a (value, mask) pair for each field, keyed by OXM class and field number."""
 
+_MATCH_OFFSET = 3
+"""A flow's key holds the table and the priority in three bytes, followed by the match."""
+
 _FULL_MASKS = {
     header & FIELD_ID_BITS: field.full
     for field in FIELDS.values()
@@ -45,33 +48,56 @@ class _Clause(NamedTuple):
     matches: FieldMatches
 
 
+_ClausesById = defaultdict[tuple[int, int], list[_Clause]]
+"""The clauses of each conjunction, by table and conjunction ID."""
+
+_Shape = tuple[tuple[int, int], ...]
+"""The (field, mask) pairs of a match, without the values."""
+
+_Values = tuple[int, ...]
+"""The values of a match, in the order of its shape."""
+
+
 def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
     """Return the flows that a packet may hit. `known` holds the packet's known header values."""
-    # A flow's key holds the table and the priority in three bytes, followed by the match.
-    matching_flows = [(key, value) for key, value in flows if would_match(key[3:], known)]
+    matching_flows = [(key, value) for key, value in flows if would_match(key[_MATCH_OFFSET:], known)]
     known_bits = {field: _known_bit_mask(field, known) for field in known}
-    clauses = defaultdict[tuple[int, int], list[_Clause]](list)
-    regular_flows = list[FlowKey]()
-    for key, value in matching_flows:
-        parts = list(_decode_conjunctions(value))
-        for clause, clause_count, conj_id in parts:
-            open_matches = _match_on_unknown_bits(_decode_match(key), known_bits)
-            clauses[table_id(key), conj_id].append(_Clause(clause, clause_count, priority(key), open_matches))
-        if not parts:
-            regular_flows.append(key)
+    regular_flows, clauses_by_id = _separate_clauses(matching_flows, known_bits)
     shadowing = _ShadowIndex()
     candidates = list[FlowKey]()
     for key in regular_flows:
+        # These conditions of the flow remain open, because they test bits that are not known.
         open_matches = dict(_match_on_unknown_bits(_decode_match(key), known_bits))
-        conjunctive = _CONJ_ID in open_matches
-        conj_id, _ = open_matches.pop(_CONJ_ID, (0, 0))
-        matching_clauses = clauses[table_id(key), conj_id]
-        if conjunctive and not _has_every_clause(matching_clauses):
-            continue  # A conjunctive flow matches only if the packet satisfies all of its clauses.
-        candidates.append(key)
-        if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
+        if _CONJ_ID not in open_matches:
+            candidates.append(key)
             shadowing.add(key, open_matches)
+            continue
+        conj_id, _ = open_matches.pop(_CONJ_ID)
+        clauses = clauses_by_id[table_id(key), conj_id]
+        # A conjunctive flow is a candidate if the packet may satisfy all of its clauses.
+        # It hides other flows only if the packet is certain to satisfy them.
+        if _has_every_clause(clauses):
+            candidates.append(key)
+            if _satisfies_all_clauses(clauses, priority(key), open_matches):
+                shadowing.add(key, open_matches)
     return frozenset(key for key in candidates if not shadowing.is_shadowed(key))
+
+
+def _separate_clauses(
+    flows: Iterable[tuple[FlowKey, FlowValue]], known_bits: Mapping[int, int]
+) -> tuple[list[FlowKey], _ClausesById]:
+    """Divide flows into the regular flows and the clauses of conjunctions."""
+    regular_flows = list[FlowKey]()
+    clauses_by_id: _ClausesById = defaultdict(list)
+    for key, value in flows:
+        conjunctions = list(_decode_conjunctions(value))
+        if not conjunctions:
+            regular_flows.append(key)
+        for number, clause_count, conj_id in conjunctions:
+            open_matches = _match_on_unknown_bits(_decode_match(key), known_bits)
+            clause = _Clause(number, clause_count, priority(key), open_matches)
+            clauses_by_id[table_id(key), conj_id].append(clause)
+    return regular_flows, clauses_by_id
 
 
 class _ShadowIndex:
@@ -81,30 +107,35 @@ class _ShadowIndex:
     """
 
     def __init__(self) -> None:
-        # {table: {shape: {values: highest priority}}}. A shape lists the (field, mask) pairs of a match.
-        self._tables = defaultdict[int, dict[tuple[tuple[int, int], ...], dict[tuple[int, ...], int]]](dict)
+        # For each table and shape, this holds the highest priority of the flows that match each value.
+        self._tables = defaultdict[int, dict[_Shape, dict[_Values, int]]](dict)
 
     def add(self, key: FlowKey, matches: FieldMatches) -> None:
         fields = sorted(matches.items())
         shape = tuple((field, mask) for field, (_, mask) in fields)
-        highest = self._tables[table_id(key)].setdefault(shape, {})
+        priorities = self._tables[table_id(key)].setdefault(shape, {})
         values = tuple(value for _, (value, _) in fields)
-        highest[values] = max(priority(key), highest.get(values, 0))
+        priorities[values] = max(priority(key), priorities.get(values, 0))
 
     def is_shadowed(self, key: FlowKey) -> bool:
         """Check whether a higher-priority flow matches every packet that this flow matches."""
         matches = _decode_match(key)
-        for shape, highest in self._tables[table_id(key)].items():
-            values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
-            shape_tests_more_bits = any(
-                mask & ~flow_mask for (_, mask), (_, flow_mask) in zip(shape, values_of_shape, strict=True)
-            )
-            if shape_tests_more_bits:
-                continue
-            values = tuple(value & mask for (_, mask), (value, _) in zip(shape, values_of_shape, strict=True))
-            if highest.get(values, 0) > priority(key):
+        for shape, priorities in self._tables[table_id(key)].items():
+            values = _values_in_shape(matches, shape)
+            if values is not None and priorities.get(values, 0) > priority(key):
                 return True
         return False
+
+
+def _values_in_shape(matches: FieldMatches, shape: _Shape) -> _Values | None:
+    """Reduce a match to the bits of a shape. Return None if the match leaves one of those bits open."""
+    values = []
+    for field, shape_mask in shape:
+        value, flow_mask = matches.get(field, (0, 0))
+        if shape_mask & ~flow_mask:
+            return None
+        values.append(value & shape_mask)
+    return tuple(values)
 
 
 def _has_every_clause(clauses: list[_Clause]) -> bool:
@@ -116,29 +147,39 @@ def _satisfies_all_clauses(clauses: Iterable[_Clause], flow_priority: int, match
 
     `flow_priority` is the OpenFlow priority of the clauses to check.
     """
-    met = {
-        clause_flow.number: clause_flow.clause_count
-        for clause_flow in clauses
-        if clause_flow.priority == flow_priority and clause_flow.matches.items() <= matches.items()
+    # A clause is satisfied if each of its conditions is also among the given ones.
+    clause_count_by_number = {
+        clause.number: clause.clause_count
+        for clause in clauses
+        if clause.priority == flow_priority and clause.matches.items() <= matches.items()
     }
-    return bool(met) and len(met) == next(iter(met.values()))
+    if not clause_count_by_number:
+        return False
+    required_count = next(iter(clause_count_by_number.values()))
+    return len(clause_count_by_number) == required_count
 
 
 def _decode_match(key: FlowKey) -> FieldMatches:
     """Return the value and the mask of each field that a flow matches."""
     matches = {}
-    for field, value, mask in oxm_fields(key[3:]):
-        matches[field] = value, _FULL_MASKS.get(field, -1) if mask < 0 else mask
+    for field, value, mask in oxm_fields(key[_MATCH_OFFSET:]):
+        is_exact = mask < 0
+        full_mask = _FULL_MASKS.get(field, -1)
+        matches[field] = (value, full_mask if is_exact else mask)
     return matches
 
 
-def _match_on_unknown_bits(matches: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
+def _match_on_unknown_bits(matches: FieldMatches, known_bits: Mapping[int, int]) -> FieldMatches:
     """Remove the packet's known bits from a flow's match, and return the rest of the match.
 
     For example, if the packet is known to be TCP, 'tcp,reg0=5' becomes 'reg0=5'.
     """
-    open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in matches.items())
-    return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
+    open_matches = {}
+    for field, (value, mask) in matches.items():
+        open_mask = mask & ~known_bits.get(field, 0)
+        if open_mask:
+            open_matches[field] = (value & open_mask, open_mask)
+    return open_matches
 
 
 def _known_bit_mask(field: int, known: KnownFields) -> int:
@@ -146,9 +187,9 @@ def _known_bit_mask(field: int, known: KnownFields) -> int:
 
     For example, if the field is either 0b10 or 0b11, every bit except the lowest is known.
     """
-    parts = known[field]
-    known_in_all = reduce(and_, (alternative.mask for alternative in parts))
-    differing = reduce(or_, (alternative.value ^ parts[0].value for alternative in parts))
+    alternatives = known[field]
+    known_in_all = reduce(and_, (alternative.mask for alternative in alternatives))
+    differing = reduce(or_, (alternative.value ^ alternatives[0].value for alternative in alternatives))
     return known_in_all & ~differing
 
 

@@ -29,21 +29,14 @@ class LanPaths:
         lans: Mapping[str, str] = self._links.lans.get(network or "", {})
         if network is None or uplink not in lans:
             return
-        paths = self._paths.get(network)
-        if paths is None:
-            paths = forwarding(self._topology, network, self._links)
-            self._paths[network] = paths
-        is_multicast = bool(int(mac[:2], 16) & 1)
+        paths = self._find_paths(network)
+        is_multicast = bool(int(mac[:2], 16) & 1)  # The group bit is the lowest bit of the first octet.
         target_switch = None if is_multicast else self._find_switch(network, mac, paths)
         for peer_uplink, lan in lans.items():
             bridge = paths.attached.get(peer_uplink)
             if bridge is None or peer_uplink == uplink or lan != lans[uplink]:
                 continue
-            # The receiving bridge must have the target, or a way to it that does not lead back to the LAN.
-            leads_to_target = target_switch is not None and (
-                bridge == target_switch
-                or paths.next_hop.get((bridge, target_switch), peer_uplink) != peer_uplink
-            )
+            leads_to_target = _leads_to_switch(paths, bridge, peer_uplink, target_switch)
             if is_multicast or leads_to_target or mac == self._topology.lan_gateway_mac(network, peer_uplink):
                 yield bridge, peer_uplink
 
@@ -53,26 +46,37 @@ class LanPaths:
         Standby gateways are included, because they can become active at any time. The list is empty unless
         the frame's outside address belongs to an endpoint of the topology.
         """
-        topology = self._topology
         network = self._find_network(uplink, vid) or ""
+        if not self._has_endpoint_as_outside_address(network, fields):
+            return []
+        # A broadcast reaches every other uplink on the LAN.
+        return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff"))
+
+    def _has_endpoint_as_outside_address(self, network: str, fields: Mapping[str, str]) -> bool:
+        """Check whether a frame is addressed to NAT, and its outside party is an endpoint in `network`."""
+        topology = self._topology
         routers = group_routers_by_outside_network(topology).get(network, ())
         next_hop_macs = (
             topology.nat_hop_mac(name, route.via)
             for name in routers
             for route in topology.routers[name].routes
         )
-        if fields.get("dl_dst") == topology.nat_host_mac(network):
-            address = fields.get("nw_src")
-        elif fields.get("dl_dst", "") in next_hop_macs:
-            address = fields.get("nw_dst")
+        if fields.get("dl_dst") == topology.nat_host_mac(network):  # The frame comes from the outside.
+            outside_address = fields.get("nw_src")
+        elif fields.get("dl_dst", "") in next_hop_macs:  # The frame goes to the outside.
+            outside_address = fields.get("nw_dst")
         else:
-            return []
-        for interface in topology.endpoints().values():
-            if interface.network == network and any(
-                strip_prefix_length(ip) == address for ip in interface.ip
-            ):
-                return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff"))
-        return []
+            return False
+        return any(
+            outside_address in map(strip_prefix_length, interface.ip)
+            for interface in topology.endpoints().values()
+            if interface.network == network
+        )
+
+    def _find_paths(self, network: str) -> Forwarding:
+        if network not in self._paths:
+            self._paths[network] = forwarding(self._topology, network, self._links)
+        return self._paths[network]
 
     def _find_network(self, uplink: str, vid: int | None) -> str | None:
         node = self._topology.nodes.get(uplink)
@@ -88,3 +92,13 @@ class LanPaths:
             if self._topology.interface(end) is not None and self._topology.endpoint_mac(end) == mac:
                 return switch
         return None
+
+
+def _leads_to_switch(paths: Forwarding, bridge: str, uplink: str, target_switch: str | None) -> bool:
+    """Check whether `bridge` is the target, or has a path to it that does not go back through `uplink`."""
+    if target_switch is None:
+        return False
+    if bridge == target_switch:
+        return True
+    next_hop = paths.next_hop.get((bridge, target_switch))
+    return next_hop is not None and next_hop != uplink

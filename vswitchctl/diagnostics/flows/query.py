@@ -37,14 +37,27 @@ from vswitchctl.topology.similar_names import suggest_name
 
 Drift = Literal["", "missing", "differs", "stale"]
 
-# A flow's key holds the table (byte 0), the priority (bytes 1 and 2) and the match.
+# These are the parts of a flow's key.
+_TABLE = 0
+_PRIORITY = slice(1, 3)
+_MATCH = slice(3, None)
+
+# A flow's value begins with its cookie, which identifies the flow's owner and rule.
+_COOKIE = slice(0, 8)
+_COOKIE_OWNER = slice(0, 6)
+_COOKIE_RULE = slice(6, 8)
+
 FlowTest = Callable[[FlowKey, bytes], bool]
 """A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
 
 MAX_CACHED_TEXTS = 4096
 """The maximum number of entries in the cache of readable descriptions of flow actions."""
 
-_OWNER_MASK = cookies.without_rule((1 << 64) - 1)
+_FULL_COOKIE_MASK = (1 << 64) - 1
+_OWNER_MASK = cookies.without_rule(_FULL_COOKIE_MASK)
+
+_LEARNED_PORT = re.compile(r"load:(\w+)->reg1\[")
+"""This pattern finds the port number in the actions of a learned flow, which load it into reg1."""
 
 DEFAULT_RATE_WINDOW = 1.0
 """Rates are measured over this many seconds if the query does not specify a window."""
@@ -81,14 +94,16 @@ class Selection:
             )
         self._tables = None if query.table is None else _parse_table_ids(query.table)
         self._cookie = None if query.cookie is None else _parse_cookie(query.cookie)
-        self._known: KnownFields = known_fields(query.match)
-        self._packet: KnownFields = {} if query.packet is None else known_fields([query.packet], whole=True)
+        self._match_fields: KnownFields = known_fields(query.match)
+        self._packet_fields: KnownFields = (
+            {} if query.packet is None else known_fields([query.packet], whole=True)
+        )
         name_lookups = (
             (query.tenant, names.tenant),
             (query.network, names.network),
             (query.port, names.port),
             (query.acl, names.acl),
-            (query.entity, self._entity),
+            (query.entity, self._entity_scope),
         )
         self._scopes = [find(text) for text, find in name_lookups if text is not None]
 
@@ -97,6 +112,7 @@ class Selection:
         """Return the bridges that may have flows that match the query."""
         names = self._names
         query = self._query
+        # These two lookups only raise an error if a name is unknown.
         if query.topology is not None:
             names.topology(query.topology)
         if query.bridge is not None:
@@ -121,30 +137,34 @@ class Selection:
         if self._query.rule is not None:
             tests.append(_build_rule_test(self._query.rule, self._names.intent[topology]))
         tests += [_build_scope_test(scope, bridge, topology) for scope in self._scopes]
-        tests += [_build_match_test(fields) for fields in (self._known, self._packet) if fields]
+        tests += [_build_match_test(fields) for fields in (self._match_fields, self._packet_fields) if fields]
         tests += [_build_field_test(name) for name in self._query.has]
-        if self._packet and flows is not None:
-            tables = self._tables
-            hit = find_hit_flows(
-                (flow for flow in flows if tables is None or flow[0][0] in tables), self._packet
-            )
-            tests.append(lambda key, value: key in hit)
+        if self._packet_fields and flows is not None:
+            tests.append(self._build_hit_test(flows))
         return _combine_tests(tests)
+
+    def _build_hit_test(self, flows: Iterable[tuple[FlowKey, FlowValue]]) -> FlowTest:
+        """Return a filter for the flows that the packet may hit, because no other flow shadows them."""
+        tables = self._tables
+        selected_flows = ((key, value) for key, value in flows if tables is None or key[_TABLE] in tables)
+        hit_keys = find_hit_flows(selected_flows, self._packet_fields)
+        return lambda key, value: key in hit_keys
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
         """Return the 6-byte cookie prefixes that a matching flow can have, or None for any prefix.
 
         Callers use the prefixes as a fast first filter.
         """
+        # A scope with networks or ports also accepts flows of other owners, so it cannot limit the prefix.
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
-        alternatives = [_cookie_prefixes(scope) for scope in scopes]
+        prefix_sets = [_cookie_prefixes(scope) for scope in scopes]
         if self._cookie is not None:
             expected, mask = self._cookie
-            if mask & _OWNER_MASK == _OWNER_MASK:
-                alternatives.append(frozenset({expected.to_bytes(8, "big")[:6]}))
-        return frozenset.intersection(*alternatives) if alternatives else None
+            if (mask & _OWNER_MASK) == _OWNER_MASK:
+                prefix_sets.append(frozenset({expected.to_bytes(8, "big")[_COOKIE_OWNER]}))
+        return frozenset.intersection(*prefix_sets) if prefix_sets else None
 
-    def _entity(self, text: str) -> Scope:
+    def _entity_scope(self, text: str) -> Scope:
         """Return a filter for the flows of a topology object such as 'two-tenants/networks/red-web'.
 
         If the topology name is omitted, as in 'networks/red-web', all topologies are searched.
@@ -176,7 +196,7 @@ def _parse_table_ids(text: str) -> frozenset[int]:
 def _parse_cookie(text: str) -> tuple[int, int]:
     value, slash, mask = text.partition("/")
     try:
-        mask_bits = int(mask, 0) if slash else (1 << 64) - 1
+        mask_bits = int(mask, 0) if slash else _FULL_COOKIE_MASK
         return int(value, 0) & mask_bits, mask_bits
     except ValueError:
         raise UserError(
@@ -209,35 +229,38 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
     acl_rule_cookies = {encoded for rule, encoded in rules if rule == number}
-    acl_prefixes = {encoded[:6] for _, encoded in rules}
+    acl_prefixes = {encoded[_COOKIE_OWNER] for _, encoded in rules}
     # On a router, a rule number can refer to a route, a floating IP or a port forward.
-    numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
-    rule_bytes = {
+    router_rule_ids = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
+    encoded_rule_ids = {
         rule_id.to_bytes(cookies.RULE_BITS // 8, "big")
-        for rule_id in numbers
-        if not rule_id >> cookies.RULE_BITS
+        for rule_id in router_rule_ids
+        if 0 <= rule_id < 2**cookies.RULE_BITS
     }
-    # An encoded flow begins with its cookie: 6 bytes for the owner, and 2 bytes for the rule.
-    return lambda key, value: (
-        value[:8] in acl_rule_cookies or (value[6:8] in rule_bytes and value[:6] not in acl_prefixes)
-    )
+
+    def test(key: FlowKey, value: bytes) -> bool:
+        if value[_COOKIE_OWNER] in acl_prefixes:
+            return value[_COOKIE] in acl_rule_cookies
+        return value[_COOKIE_RULE] in encoded_rule_ids
+
+    return test
 
 
 def _build_table_test(tables: frozenset[int]) -> FlowTest:
-    return lambda key, value: key[0] in tables
+    return lambda key, value: key[_TABLE] in tables
 
 
 def _build_cookie_test(expected: int, mask: int) -> FlowTest:
-    return lambda key, value: (cookie(value) ^ expected) & mask == 0
+    return lambda key, value: ((cookie(value) ^ expected) & mask) == 0
 
 
 def _build_match_test(known: KnownFields) -> FlowTest:
-    return lambda key, value: would_match(key[3:], known)
+    return lambda key, value: would_match(key[_MATCH], known)
 
 
 def _build_field_test(name: str) -> FlowTest:
     wanted = FIELDS[name].header & FIELD_ID_BITS
-    return lambda key, value: any(header == wanted for header, _, _ in oxm_fields(key[3:]))
+    return lambda key, value: any(header == wanted for header, _, _ in oxm_fields(key[_MATCH]))
 
 
 def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
@@ -248,24 +271,27 @@ def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
     - The flow matches on one of the networks or ports.
     - The flow writes the ID of one of the networks or ports to a register.
     """
-    owned = _cookie_prefixes(scope)
+    owner_prefixes = _cookie_prefixes(scope)
     tags = [tag for tag_topology, tag in scope.tags if tag_topology == topology]
     ports = scope.ports.get(bridge, frozenset())
     if not tags and not ports:
-        return lambda key, value: value[:6] in owned
+        return lambda key, value: value[_COOKIE_OWNER] in owner_prefixes
     loads = [_encode_load(NETWORK, tag) for tag in tags] + [_encode_load(OUT_PORT, port) for port in ports]
-    registers = {
+    # For each match field, these are the bits that hold the ID (-1 for all), and the IDs in the scope.
+    ids_by_field = {
         NETWORK.field.header & FIELD_ID_BITS: (NETWORK.mask, frozenset(tags)),
         OUT_PORT.field.header & FIELD_ID_BITS: (OUT_PORT.mask, ports),
         IN_PORT.header & FIELD_ID_BITS: (-1, ports),
     }
 
     def test(key: FlowKey, value: bytes) -> bool:
-        if value[:6] in owned or any(action in value for action in loads):
+        if value[_COOKIE_OWNER] in owner_prefixes or any(action in value for action in loads):
             return True
-        for name, number, mask in oxm_fields(key[3:]):
-            bits, allowed = registers.get(name, (0, frozenset()))
-            if allowed and mask & bits and number & bits in allowed:
+        for field_id, matched_value, mask in oxm_fields(key[_MATCH]):
+            if field_id not in ids_by_field:
+                continue
+            id_bits, wanted_ids = ids_by_field[field_id]
+            if mask & id_bits and (matched_value & id_bits) in wanted_ids:
                 return True
         return False
 
@@ -319,21 +345,27 @@ def sort_and_paginate(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rat
 
 
 def _build_sort_key(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
+    # The negated keys put the busiest flows first.
     sort_keys: dict[str, Callable[[FoundFlow], float]] = {
         "packets": lambda match: -match.flow.packets,
         "bytes": lambda match: -match.flow.octets,
         "age": lambda match: match.flow.seconds,
-        "rate": lambda match: -(rates(match, earlier)[0] or 0.0),
+        "rate": lambda match: -_packet_rate(match, earlier),
     }
     if sort not in sort_keys:
         return _flow_position
     return lambda match: (sort_keys[sort](match), *_flow_position(match))
 
 
+def _packet_rate(found: FoundFlow, earlier: Rates) -> float:
+    packets_per_second, _ = rates(found, earlier)
+    return packets_per_second or 0.0
+
+
 def _flow_position(match: FoundFlow) -> FlowPlace:
     key = match.flow.key
     # Sort by bridge, table, descending priority and match.
-    return match.bridge, key[0], -int.from_bytes(key[1:3], "big"), key[3:]
+    return match.bridge, key[_TABLE], -int.from_bytes(key[_PRIORITY], "big"), key[_MATCH]
 
 
 def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]:
@@ -361,15 +393,15 @@ class FlowViewer:
     names: HostNames
     owners: Mapping[int, Owner]
     before: Rates = field(default_factory=dict)
-    _bridges: dict[str, Names] = field(default_factory=dict)
-    _words: dict[tuple[str, str], str] = field(default_factory=dict)
+    _names_by_bridge: dict[str, Names] = field(default_factory=dict)
+    _action_texts: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def view(self, match: FoundFlow) -> FlowView:
         decoded = describe(Flow(match.flow.key, match.flow.value))
-        names = self._bridges.get(match.bridge)
+        names = self._names_by_bridge.get(match.bridge)
         if names is None:
             names = self.names.of_bridge(match.bridge)
-            self._bridges[match.bridge] = names
+            self._names_by_bridge[match.bridge] = names
         owner, number = cookies.resolve(decoded.cookie, self.owners) or (None, 0)
         if cookies.is_learned(decoded.cookie):
             owner = self._learned_from(match.bridge, decoded.actions_text)
@@ -378,14 +410,14 @@ class FlowViewer:
         table = decoded.table_name
         words = f"{match_words(decoded.match_text, names)} → {action_description}"
         if self.names.bridges[match.bridge].controller:  # Our names for tables and registers do not apply.
-            table = str(match.flow.key[0])
+            table = str(match.flow.key[_TABLE])
             words = f"{decoded.match_text or 'any packet'} → {decoded.actions_text}"
             owner = None
         return FlowView(
             host=self.names.host,
             bridge=match.bridge,
             table=table,
-            table_id=match.flow.key[0],
+            table_id=match.flow.key[_TABLE],
             priority=decoded.priority,
             match=decoded.match_text,
             actions=decoded.actions_text,
@@ -402,21 +434,18 @@ class FlowViewer:
             idle_timeout=decoded.idle_timeout,
             hard_timeout=decoded.hard_timeout,
             drift=match.drift,
-        ).at(match.flow.key[3:])
+        ).at(match.flow.key[_MATCH])
 
     def _describe_actions(self, bridge: str, actions: str) -> str:
         """Describe actions in words. The result is cached, because many flows have the same actions."""
         key = bridge, actions
-        if key not in self._words:
-            if len(self._words) >= MAX_CACHED_TEXTS:
-                self._words.clear()
-            self._words[key] = action_words(actions, self._bridges[bridge])
-        return self._words[key]
+        if key not in self._action_texts:
+            if len(self._action_texts) >= MAX_CACHED_TEXTS:
+                self._action_texts.clear()
+            self._action_texts[key] = action_words(actions, self._names_by_bridge[bridge])
+        return self._action_texts[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:
         """Return the owner, such as a link, of the port on which a MAC address was learned."""
         port = _LEARNED_PORT.search(actions)
         return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
-
-
-_LEARNED_PORT = re.compile(r"load:(\w+)->reg1\[")

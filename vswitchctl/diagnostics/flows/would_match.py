@@ -59,6 +59,8 @@ CT_FLAGS = {
 VID_PRESENT = 0x1000
 """This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
+_VID_BITS = 12
+_MAC_BYTES = 6
 
 FIELD_ID_BITS = ~0x1FF
 """These bits of an OXM header identify the field. The lowest nine hold the mask flag and the length."""
@@ -77,21 +79,21 @@ KnownFields = Mapping[int, tuple[MaskedValue, ...]]
 A field is identified by its OpenFlow OXM class and field number.
 """
 
+_PossibleValues = dict[Field, tuple[MaskedValue, ...]]
+"""The possible values of each field, while a packet description is parsed."""
+
 
 def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     """Parse packet descriptions such as 'tcp,tcp_dst=80', or raise UserError if one is invalid.
 
     If `whole` is true, unspecified fields get defaults: no VLAN tag, no fragmentation and a new connection.
     """
-    fields: dict[Field, tuple[MaskedValue, ...]] = {}
+    fields: _PossibleValues = {}
     words = [word.strip() for text in texts for word in text.split(",") if word.strip()]
-    protocol = next((PROTOCOLS[word][1] for word in words if word in PROTOCOLS), None)
+    ip_protocol = _first_ip_protocol(words)
     for word in words:
         if word in PROTOCOLS:
-            ethernet, number = PROTOCOLS[word]
-            _restrict_field(fields, f.ETH_TYPE, (MaskedValue(ethernet, f.ETH_TYPE.full),))
-            if number is not None:
-                _restrict_field(fields, f.IP_PROTO, (MaskedValue(number, f.IP_PROTO.full),))
+            _restrict_protocol(fields, word)
             continue
         name, equals, text = word.partition("=")
         if not equals or not text:
@@ -99,17 +101,34 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
                 f"'{word}' does not have the form FIELD=VALUE",
                 "write a field such as ip_dst=10.1.0.5, or a protocol name such as tcp",
             )
-        field, part = _parse_field(name, text, protocol)
-        _restrict_field(fields, field, (part,))
+        field, value = _parse_field(name, text, ip_protocol)
+        _restrict_field(fields, field, (value,))
     for field in list(fields):
         _add_prerequisites(fields, field)
     if whole:
         _add_defaults(fields)
+    # A field can have two OXM headers, so its values are listed under both.
     return {
-        header & FIELD_ID_BITS: parts
-        for field, parts in fields.items()
+        header & FIELD_ID_BITS: values
+        for field, values in fields.items()
         for header in (field.header, field.action_header)
     }
+
+
+def _first_ip_protocol(words: Iterable[str]) -> int | None:
+    """Return the IP protocol of the first protocol keyword, which decides what tp_src and tp_dst mean."""
+    for word in words:
+        if word in PROTOCOLS:
+            _, ip_protocol = PROTOCOLS[word]
+            return ip_protocol
+    return None
+
+
+def _restrict_protocol(fields: _PossibleValues, keyword: str) -> None:
+    ether_type, ip_protocol = PROTOCOLS[keyword]
+    _restrict_field(fields, f.ETH_TYPE, (MaskedValue(ether_type, f.ETH_TYPE.full),))
+    if ip_protocol is not None:
+        _restrict_field(fields, f.IP_PROTO, (MaskedValue(ip_protocol, f.IP_PROTO.full),))
 
 
 NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
@@ -123,7 +142,7 @@ _CONNTRACK_SOURCE_FIELDS = {
 """This table maps each conntrack field to the packet headers from which its value is copied."""
 
 
-def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
+def _add_defaults(fields: _PossibleValues) -> None:
     fields.setdefault(f.VLAN_VID, (MaskedValue(0, f.VLAN_VID.full),))
     fields.setdefault(f.IP_FRAG, (MaskedValue(0, f.IP_FRAG.full),))
     fields.setdefault(f.CT_STATE, (NEW_CONNECTION_STATE,))
@@ -134,30 +153,33 @@ def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
                 fields.setdefault(field, fields[source])
 
 
-def _restrict_field(
-    fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
-) -> None:
+def _restrict_field(fields: _PossibleValues, field: Field, values: tuple[MaskedValue, ...]) -> None:
     """Restrict a header field to the given values.
 
     Raise UserError if the values contradict an earlier restriction.
     """
-    former = fields.get(field, (MaskedValue(0, 0),))
-    # Combine each earlier value with each new value that agrees with it in the bits that both know.
-    both = tuple(
-        MaskedValue(a.value | b.value, a.mask | b.mask)
-        for a in former
-        for b in parts
-        if not (a.value ^ b.value) & a.mask & b.mask
+    any_value = MaskedValue(value=0, mask=0)
+    old_values = fields.get(field, (any_value,))
+    combined = tuple(
+        MaskedValue(old.value | new.value, old.mask | new.mask)
+        for old in old_values
+        for new in values
+        if not _contradict(old, new)
     )
-    if not both:
+    if not combined:
         raise UserError(
             f"no packet can match, because field {field.name} would need two different values",
             "remove one of the conflicting conditions",
         )
-    fields[field] = both
+    fields[field] = combined
 
 
-def _add_prerequisites(fields: dict[Field, tuple[MaskedValue, ...]], field: Field) -> None:
+def _contradict(first: MaskedValue, second: MaskedValue) -> bool:
+    """Check whether two values differ in a bit that is known in both."""
+    return bool((first.value ^ second.value) & first.mask & second.mask)
+
+
+def _add_prerequisites(fields: _PossibleValues, field: Field) -> None:
     """Add the prerequisites of a field. For example, a packet with ip_dst must be an IP packet."""
     for prerequisite in field.prereq:
         implied = FIELDS[prerequisite.field]
@@ -174,7 +196,7 @@ def _parse_field(name: str, text: str, protocol: int | None) -> tuple[Field, Mas
         value, mask = _parse_masked_integer(name, text, bits.width)
         return bits.field, MaskedValue(value << bits.offset, mask << bits.offset)
     if name in ("vlan", "dl_vlan"):
-        value, mask = _parse_masked_integer(name, text, 12)
+        value, mask = _parse_masked_integer(name, text, _VID_BITS)
         return f.VLAN_VID, MaskedValue(value | VID_PRESENT, mask | VID_PRESENT)
     if name in ("tp_src", "tp_dst"):
         name = _port_field(name, protocol)
@@ -195,9 +217,10 @@ def _parse_field(name: str, text: str, protocol: int | None) -> tuple[Field, Mas
 def _port_field(name: str, protocol: int | None) -> str:
     words = {_TCP: "tcp", _UDP: "udp", _SCTP: "sctp"}
     if protocol not in words:
+        direction = name.removeprefix("tp_")
         raise UserError(
             f"field {name} requires a protocol (TCP, UDP or SCTP)",
-            f"use the field tcp_{name[3:]} or udp_{name[3:]} instead",
+            f"use the field tcp_{direction} or udp_{direction} instead",
         )
     return name.replace("tp", words[protocol], 1)
 
@@ -209,7 +232,7 @@ def _parse_value(field: Field, text: str) -> MaskedValue:
             return fragment
         if field is f.CT_STATE and not text[0].isdigit():
             return _parse_ct_state(text)
-        if field.length == 6:
+        if field.length == _MAC_BYTES:
             return _parse_mac(text)
         if is_ipv4(field):
             return _network(
@@ -239,7 +262,9 @@ def _parse_ct_state(text: str) -> MaskedValue:
     """Parse a ct_state such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
     value = 0
     mask = 0
-    for word in text.replace("|", "+").replace("+", " +").replace("-", " -").split():
+    # Put a space before each sign, so that '+trk-inv' is split into '+trk' and '-inv'.
+    spaced = text.replace("|", "+").replace("+", " +").replace("-", " -")
+    for word in spaced.split():
         bit = CT_FLAGS[word.lstrip("+-")]
         mask |= bit
         if not word.startswith("-"):
@@ -250,12 +275,12 @@ def _parse_ct_state(text: str) -> MaskedValue:
 def _parse_mac(text: str) -> MaskedValue:
     """Parse a MAC address with an optional mask. Raise ValueError if the text is invalid."""
     address, slash, mask = text.partition("/")
-    parts = (address, mask) if slash else (address,)
-    octets = [bytes.fromhex(part.replace(":", "")) for part in parts]
-    if any(len(part) != 6 for part in octets) or address.count(":") != 5:
+    address_octets = bytes.fromhex(address.replace(":", ""))
+    mask_octets = bytes.fromhex(mask.replace(":", "")) if slash else b"\xff" * _MAC_BYTES
+    if len(address_octets) != _MAC_BYTES or len(mask_octets) != _MAC_BYTES or address.count(":") != 5:
         raise ValueError("the value is not a MAC address such as 02:00:00:00:00:01")
-    mask_bits = int.from_bytes(octets[1], "big") if slash else (1 << 48) - 1
-    return MaskedValue(int.from_bytes(octets[0], "big") & mask_bits, mask_bits)
+    mask_bits = int.from_bytes(mask_octets, "big")
+    return MaskedValue(int.from_bytes(address_octets, "big") & mask_bits, mask_bits)
 
 
 def _parse_masked_integer(name: str, text: str, bits: int) -> MaskedValue:
@@ -263,24 +288,25 @@ def _parse_masked_integer(name: str, text: str, bits: int) -> MaskedValue:
     full = (1 << bits) - 1
     value, slash, mask = text.partition("/")
     try:
-        part = MaskedValue(int(value, 0), int(mask, 0) if slash else full)
+        masked = MaskedValue(int(value, 0), int(mask, 0) if slash else full)
     except ValueError:
         raise UserError(
             f"the value '{text}' of field {name} is not a number",
             "write a number such as 80 or 0x50, or a number with a mask such as 80/0xfff0",
         ) from None
-    if not 0 <= part.value <= full or not 0 <= part.mask <= full:
+    if not 0 <= masked.value <= full or not 0 <= masked.mask <= full:
         raise UserError(
             f"the value '{text}' does not fit into field {name}, which has {bits} bits",
             f"use a value between 0 and {full:#x}",
         )
-    return MaskedValue(part.value & part.mask, part.mask)
+    return MaskedValue(masked.value & masked.mask, masked.mask)
 
 
 def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
     """Yield (field ID, value, mask) for each field of an OXM-encoded match, without validating it.
 
-    The mask is -1 for an exact match.
+    The mask is -1 for an exact match. Each field has a 4-byte header, whose last byte is the length of the
+    payload. The payload is the value, or a value and a mask of equal length.
     """
     offset = 0
     end = len(oxm)
@@ -293,9 +319,9 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
             offset += 4
             length = max(0, length - 4)
         if header & HAS_MASK:
-            half = offset + (length >> 1)
-            mask = int.from_bytes(oxm[half : offset + length], "big")
-            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset:half], "big"), mask
+            mask_offset = offset + length // 2
+            mask = int.from_bytes(oxm[mask_offset : offset + length], "big")
+            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset:mask_offset], "big"), mask
         else:
             yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset : offset + length], "big"), -1
         offset += length
@@ -304,8 +330,8 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
 def would_match(oxm: bytes, known: KnownFields) -> bool:
     """Check whether a flow's OXM-encoded match can match a packet with the `known` header values."""
     for field, value, mask in oxm_fields(oxm):
-        parts = known.get(field)
+        values = known.get(field)
         # The flow cannot match if every possible value differs from it in a bit that both specify.
-        if parts is not None and all((value ^ part.value) & mask & part.mask for part in parts):
+        if values is not None and all((value ^ masked.value) & mask & masked.mask for masked in values):
             return False
     return True

@@ -10,10 +10,13 @@ from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_cause
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import EndpointNode, Vm
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.status import ProblemView
+
+_WHOLE_TOPOLOGY = ""
+"""The index lists all endpoints of a topology under this entity ID."""
 
 
 class Endpoint(NamedTuple):
@@ -34,29 +37,41 @@ class Endpoints:
         self._by_host = defaultdict[str, set[Endpoint]](set)
         self._by_entity = defaultdict[tuple[str, str], set[Endpoint]](set)
         for name, stored in intent.items():
-            topology = stored.topology
-            hosts = daemons(stored.topology)
-            for end, interface in topology.endpoints().items():
-                node = split_end(end).node
-                is_vm = isinstance(topology.nodes[node], Vm)
-                endpoint = Endpoint(name, end, interface.network, hosts.get(node) or stored.home, is_vm)
-                self._by_host[endpoint.host].add(endpoint)
-                owners = (
-                    Section.INTERFACES.id(end),
-                    Section.NODES.id(node),
-                    Section.NETWORKS.id(interface.network),
-                )
-                # The empty entity stands for the whole topology.
-                for entity in ("", *owners):
-                    self._by_entity[name, entity].add(endpoint)
+            self._index_topology(name, stored)
+
+    def _index_topology(self, name: str, stored: Stored) -> None:
+        topology = stored.topology
+        host_by_node = daemons(topology)
+        for end, interface in topology.endpoints().items():
+            node = split_end(end).node
+            endpoint = Endpoint(
+                topology=name,
+                name=end,
+                network=interface.network,
+                host=host_by_node.get(node) or stored.home,
+                is_vm=isinstance(topology.nodes[node], Vm),
+            )
+            self._by_host[endpoint.host].add(endpoint)
+            owners = (
+                _WHOLE_TOPOLOGY,
+                Section.INTERFACES.id(end),
+                Section.NODES.id(node),
+                Section.NETWORKS.id(interface.network),
+            )
+            for entity in owners:
+                self._by_entity[name, entity].add(endpoint)
 
     def on_hosts(self, hosts: Iterable[str], topology: str = "") -> set[Endpoint]:
+        """Return the endpoints on some hosts, either of one topology or of all."""
         # An endpoint with an empty host can be on any host.
-        found = set[Endpoint]().union(*(self._by_host.get(host, ()) for host in {*hosts, ""}))
-        return found & self._by_entity[topology, ""] if topology else found
+        endpoints = set[Endpoint]().union(*(self._by_host.get(host, ()) for host in {*hosts, ""}))
+        return endpoints & self._by_entity[topology, _WHOLE_TOPOLOGY] if topology else endpoints
 
     def of_entity(self, topology: str, entity: str, hosts: Collection[str] = ()) -> set[Endpoint]:
-        """Return the endpoints of an object. An object without any, such as a bridge, stands for `hosts`."""
+        """Return the endpoints of an object.
+
+        For an object that has none of its own, such as a bridge, return the endpoints on `hosts`.
+        """
         if topology not in self._intent or not entity:
             return self.on_hosts(hosts, topology)
         declared = self._intent[topology].topology
@@ -75,16 +90,18 @@ class Endpoints:
         if part.kind in ("mirror", "vm-name", "address-range"):
             return set()  # No connected endpoint loses traffic when these parts fail.
         if part.kind == "forward-target":
-            return set(self._targets(part))
-        found = self.of_entity(part.topology, part.entity, (part.host,))
+            return set(self._forward_targets(part))
+        endpoints = self.of_entity(part.topology, part.entity, (part.host,))
         if part.kind == "libvirt":
-            return {endpoint for endpoint in found if endpoint.is_vm}
+            return {endpoint for endpoint in endpoints if endpoint.is_vm}
         if part.kind == "dhcp":
-            return found & self.on_hosts((part.host,))
+            return endpoints & self.on_hosts((part.host,))
         is_lan = part.kind in ("uplink", "bond", "vlan")
         networks = {*part.networks, *(blockage.network for blockage in part.blocks)} - {""}
-        # An uplink that carries no network of its own is the underlay of all networks.
-        return found & self._in_networks(part.topology, networks) if is_lan and networks else found
+        # An uplink that carries no network of its own is the underlay, so it affects all networks.
+        if is_lan and networks:
+            return endpoints & self._in_networks(part.topology, networks)
+        return endpoints
 
     def of_problems(
         self, problems: Iterable[ProblemView], health: Sequence[HealthView]
@@ -106,11 +123,13 @@ class Endpoints:
             *(self._by_entity[topology, Section.NETWORKS.id(name)] for name in networks)
         )
 
-    def _targets(self, part: HealthView) -> Iterator[Endpoint]:
+    def _forward_targets(self, part: HealthView) -> Iterator[Endpoint]:
+        """Yield the endpoints at the blocked targets of a port forward, which are 'ADDRESS[:PORT]'."""
         addresses = {blockage.target.partition(":")[0] for blockage in part.blocks}
         if not addresses:
             return
-        for endpoint in self.of_entity(part.topology, part.entity, self._by_host):
+        all_hosts = self._by_host.keys()
+        for endpoint in self.of_entity(part.topology, part.entity, all_hosts):
             interface = self._intent[part.topology].topology.interface(endpoint.name)
             if interface is not None and not addresses.isdisjoint(map(strip_prefix_length, interface.ip)):
                 yield endpoint

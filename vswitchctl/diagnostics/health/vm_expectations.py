@@ -26,6 +26,7 @@ class ExpectedInterface:
     - `name` is 'node:MAC', or 'node:MAC.TAG' for a VLAN interface.
     - `domain` is the name or the UUID of the VM in libvirt.
     - `link` identifies the link that connects the interface to its bridge.
+    - `has_joined` is true if the VM is not in the topology file, and joined a network through its XML.
     - `libvirt_network` is the name of the network in libvirt, or ''.
     - `nic_addresses` lists the addresses and prefixes that the NIC and its VLAN interfaces may use.
     """
@@ -66,8 +67,8 @@ def expected_interfaces(stored: Stored, host: str) -> list[ExpectedInterface | R
     if not vms:
         return []
     local_nodes = nodes_at(stored, host)
-    vms = {name: vm for name, vm in vms.items() if name in local_nodes}
-    return [*_interfaces(stored, vms), *_refused_nics(stored, vms)]
+    local_vms = {name: vm for name, vm in vms.items() if name in local_nodes}
+    return [*_interfaces(stored, local_vms), *_refused_nics(stored, local_vms)]
 
 
 def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterface]:
@@ -81,6 +82,7 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
             mac = nic_of(name)
             if end not in links:
                 continue
+            # A NIC and its VLAN interfaces share one MAC address.
             siblings = [sibling for key, sibling in vm.interfaces.items() if nic_of(key) == mac]
             yield ExpectedInterface(
                 owner=Owner(topology.name, Section.INTERFACES.id(end)),
@@ -110,14 +112,21 @@ def _usable_addresses(interfaces: list[Interface]) -> tuple[str, ...]:
 
 def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
     topology = stored.topology.name
-    members = {member.mac: member for member in effective(stored.joined_nics)} if stored.refused_nics else {}
+    if not stored.refused_nics:
+        return
+    joined_by_mac = {nic.mac: nic for nic in effective(stored.joined_nics)}
     for entity, refusal in stored.refused_nics.items():
         node_name = Section.NODES.name_of(entity)
-        mac = refusal.mac
-        if node_name in vms:
-            member = members.get(mac)
-            is_range_full = member is not None and member.problem.startswith(NO_ADDRESS_LEFT)
-            cause = range_cause(topology, member.network) if member and is_range_full else ""
-            yield RefusedNic(
-                Owner(topology, entity), f"{node_name}:{mac}", vms[node_name].domain, refusal, cause
-            )
+        if node_name not in vms:
+            continue
+        joined_nic = joined_by_mac.get(refusal.mac)
+        cause = ""
+        if joined_nic is not None and joined_nic.problem.startswith(NO_ADDRESS_LEFT):
+            cause = range_cause(topology, joined_nic.network)
+        yield RefusedNic(
+            owner=Owner(topology, entity),
+            name=f"{node_name}:{refusal.mac}",
+            domain=vms[node_name].domain,
+            refusal=refusal,
+            cause=cause,
+        )

@@ -56,6 +56,8 @@ MAX_VM_RELOADS: Final = 50
 Later health checks read the remaining VMs.
 """
 
+_WORST_FIRST: Final = (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.INACTIVE, Health.OK)
+
 _Expected = ExpectedInterface | RefusedNic
 
 
@@ -63,11 +65,12 @@ class _DomainIndex:
     """An index of libvirt's domains by UUID, and by name if the name is unique."""
 
     def __init__(self, observed: ObservedDomains) -> None:
-        self.silent = observed.silent
+        self.silent = observed.silent  # The libvirt URIs that do not reply.
         self.own_networks = {network.name for network in observed.networks if is_ours(network.uuid)}
         self._domains: dict[str, Domain | None] = {}
         for domain in observed.domains:
-            self._domains[domain.name] = None if domain.name in self._domains else domain
+            is_ambiguous = domain.name in self._domains
+            self._domains[domain.name] = None if is_ambiguous else domain
         self._domains.update((domain.uuid, domain) for domain in observed.domains)
 
     def get(self, name_or_uuid: str) -> Domain | None:
@@ -78,7 +81,8 @@ class _DomainIndex:
 class _Evidence:
     """The data that was collected to check the health of the VMs: ports, MTUs and probe replies.
 
-    `senders` has the form {TAP device: {source IP address: source MAC address}}.
+    `senders` has the form {TAP device: {source IP address: source MAC address}}. `is_complete` is false
+    if replies may have been lost.
     """
 
     snapshot: HealthSnapshot
@@ -112,16 +116,7 @@ class InterfaceObserver:
         domains = self._index(driver.read())
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
-        # If a VM seems faulty or cannot be probed, read its state from libvirt again.
-        # A VM may have stopped during the health check.
-        # Link states must be polled, because libvirt sends no event when a link goes down.
-        suspect_uuids = set()
-        for part, verdict in zip(parts, verdicts, strict=True):
-            cannot_be_probed = isinstance(part, ExpectedInterface) and not part.interface.ip
-            if verdict.health in FAULTS or cannot_be_probed:
-                domain = domains.get(part.domain)
-                if domain is not None and domain.active:
-                    suspect_uuids.add(domain.uuid)
+        suspect_uuids = _find_vms_to_reload(parts, verdicts, domains)
         if suspect_uuids:
             driver.refresh(self._next_reload_batch(suspect_uuids), READ_TIMEOUT)
             domains = self._index(driver.read())
@@ -133,6 +128,7 @@ class InterfaceObserver:
 
     def _next_reload_batch(self, uuids: set[str]) -> set[str]:
         """Return the next batch of VMs to reload from libvirt, in round-robin order."""
+        # VMs that are already queued keep their turn, new ones follow, and the batch moves to the end.
         still_queued = [uuid for uuid in self._reload_queue if uuid in uuids]
         self._reload_queue = deque(dict.fromkeys((*still_queued, *uuids)))
         batch = list(self._reload_queue)[:MAX_VM_RELOADS]
@@ -174,6 +170,7 @@ class InterfaceObserver:
             verdict = self._judge_running(part, domain, nic, domains, evidence)
         if verdict.health not in FAULTS:
             return verdict
+        # A fault is expected while the topology is being applied or the VM is starting.
         if not is_applied(part.owner.topology, evidence.snapshot.intent, evidence.snapshot.last_pass):
             return Verdict(Health.INACTIVE, "the topology of this VM has not been applied yet")
         if nic is not None and nic.link_up and self._history.age(domain, nic) < START_TIMEOUT:
@@ -203,7 +200,7 @@ class InterfaceObserver:
         # The redirect of a checksum detour ignores the MTU of the TAP device.
         if find_detour(evidence.snapshot.last_pass.desired.netlink, nic.device) is None:
             verdicts.append(judge_mtu(part, nic.device, evidence.mtus.get(nic.device)))
-        return min(verdicts, key=lambda verdict: _SEVERITY_ORDER[verdict.health])
+        return min(verdicts, key=lambda verdict: _WORST_FIRST.index(verdict.health))
 
     def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
         if not part.interface.ip:
@@ -224,12 +221,22 @@ class InterfaceObserver:
         return verdict
 
 
-_SEVERITY_ORDER: Final = {
-    health: position
-    for position, health in enumerate(
-        (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.INACTIVE, Health.OK)
-    )
-}
+def _find_vms_to_reload(
+    parts: Sequence[_Expected], verdicts: Sequence[Verdict], domains: _DomainIndex
+) -> set[str]:
+    """Return the UUIDs of the active VMs that seem faulty or cannot be probed.
+
+    Their state must be read from libvirt again, because a VM may have stopped during the health check, and
+    because libvirt sends no event when a link goes down.
+    """
+    uuids = set()
+    for part, verdict in zip(parts, verdicts, strict=True):
+        cannot_be_probed = isinstance(part, ExpectedInterface) and not part.interface.ip
+        if verdict.health in FAULTS or cannot_be_probed:
+            domain = domains.get(part.domain)
+            if domain is not None and domain.active:
+                uuids.add(domain.uuid)
+    return uuids
 
 
 def _find_tap_devices(
@@ -259,14 +266,12 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
     last_pass = snapshot.last_pass
     outcome = last_pass.outcomes.get(part.owner.topology)
     ports = evidence.ports.get(part.link, ())
-    if outcome is None or (ports and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports):
+    is_plugged = bool(ports) and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports
+    if outcome is None or is_plugged:
         return WORKING
     remark = outcome.remarks.get(part.link)
-    reason = (
-        outcome.failures.get(part.link)
-        or outcome.pending.get(part.owner)
-        or (remark.reason if remark is not None and remark.status == "pending" else "")
-    )
+    pending_remark = remark.reason if remark is not None and remark.status == "pending" else ""
+    reason = outcome.failures.get(part.link) or outcome.pending.get(part.owner) or pending_remark
     if not reason:
         return WORKING
     return Verdict(
@@ -297,7 +302,6 @@ def _build_health_view(
         ports = evidence.ports.get(part.link, ())
         if verdict.lacks_lease:
             explained_by += (dhcp_cause(host, part.owner.topology, part.interface.network),)
-    loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
     return HealthView(
         kind="vm-interface",
         name=part.name,
@@ -308,15 +312,22 @@ def _build_health_view(
         remedy=verdict.remedy,
         ports=tuple(port.name for port in ports),
         explained_by=explained_by,
-        blocks=tuple(
-            Blockage(
-                bridge=port.bridge,
-                port=port.name,
-                larger_than=verdict.max_packet,
-                ip_version=verdict.ip_version,
-                spares_dhcp=verdict.lacks_address,
-            )
-            for port in ports
-            if loses_packets
-        ),
+        blocks=_list_blockages(verdict, ports),
+    )
+
+
+def _list_blockages(verdict: Verdict, ports: Sequence[PortKey]) -> tuple[Blockage, ...]:
+    """Describe which packets each port loses: all, the large ones, or those of one IP version."""
+    loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
+    if not loses_packets:
+        return ()
+    return tuple(
+        Blockage(
+            bridge=port.bridge,
+            port=port.name,
+            larger_than=verdict.max_packet,
+            ip_version=verdict.ip_version,
+            spares_dhcp=verdict.lacks_address,
+        )
+        for port in ports
     )

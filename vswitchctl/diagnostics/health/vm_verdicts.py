@@ -95,8 +95,8 @@ def judge_nic(
             f"the VM has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
-    # If the topology file and the VM's XML put a NIC in different networks, the topology file wins.
-    # Warn if the VM's XML puts the NIC in the wrong vswitchctl network.
+    # For a NIC in the topology file, the file wins over the VM's XML. A different network in the XML is
+    # therefore a fault only if the NIC has joined through its XML, or if the XML names one of our networks.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:
@@ -142,26 +142,18 @@ def judge_addresses(
     addresses = [strip_prefix_length(address) for address in interface.ip]
     confirmed = [address for address in addresses if address in senders]
     allowed_macs = {expected.mac, *(pair.mac for pair in interface.allowed)}
-    if confirmed and interface.port_security and allowed_macs.isdisjoint(map(senders.get, confirmed)):
-        return Verdict(
-            Health.DOWN,
-            (
-                f"the VM uses the MAC address {senders[confirmed[0]]} instead of {expected.mac}, so port "
-                "security drops its frames"
-            ),
-            (
-                f"Set the MAC address in the VM to {expected.mac}, or add the MAC address "
-                f"{senders[confirmed[0]]} to 'allowed'."
-            ),
-        )
+    used_macs = [senders[address] for address in confirmed]
+    if used_macs and interface.port_security and allowed_macs.isdisjoint(used_macs):
+        return _wrong_mac_verdict(expected, used_macs[0])
     working_versions = set(map(_ip_version, confirmed))
     missing = [address for address in addresses if _ip_version(address) not in working_versions]
     if not missing:
         return WORKING
-    missing.sort(key=_ip_version)
-    # If only IPv6 fails, report 'degraded' instead of 'down', because many VMs lack DHCPv6.
-    health = Health.DEGRADED if confirmed and _ip_version(missing[0]) == 6 else Health.DOWN
+    missing.sort(key=_ip_version)  # Report IPv4 before IPv6.
+    # If one IP version works, only the other is lost. The value 0 means that the fault affects both.
     lost_version = _ip_version(missing[0]) if confirmed else 0
+    # If only IPv6 fails, report 'degraded' instead of 'down', because many VMs lack DHCPv6.
+    health = Health.DEGRADED if lost_version == 6 else Health.DOWN
     for address in missing:
         wrong = _find_wrong_address(expected, senders, _ip_version(address))
         if wrong:
@@ -171,14 +163,29 @@ def judge_addresses(
                 problem = f"the VM uses the wrong address {wrong} instead of {address}"
             remedy = _address_remedy(expected, address)
             return Verdict(health, problem, remedy, ip_version=lost_version, lacks_address=True)
+    return _no_reply_verdict(expected, missing[0], health, lost_version)
+
+
+def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> Verdict:
+    return Verdict(
+        Health.DOWN,
+        f"the VM uses the MAC address {used_mac} instead of {expected.mac}, so port security drops its "
+        "frames",
+        f"Set the MAC address in the VM to {expected.mac}, or add the MAC address {used_mac} to 'allowed'.",
+    )
+
+
+def _no_reply_verdict(
+    expected: ExpectedInterface, address: str, health: Health, lost_version: int
+) -> Verdict:
     if expected.has_dhcp:
         problem = (
-            f"the VM does not reply at its address {missing[0]}: the VM is still booting, has not obtained "
+            f"the VM does not reply at its address {address}: the VM is still booting, has not obtained "
             "its DHCP lease, or uses another address"
         )
     else:
         problem = (
-            f"the VM does not reply at its address {missing[0]}: the VM is still booting, has not "
+            f"the VM does not reply at its address {address}: the VM is still booting, has not "
             "configured that address, or uses another address"
         )
     return Verdict(
@@ -186,7 +193,7 @@ def judge_addresses(
         problem,
         (
             "Wait until the VM has finished booting. Then open its console to check the network "
-            f"configuration. {_address_remedy(expected, missing[0])}"
+            f"configuration. {_address_remedy(expected, address)}"
         ),
         lacks_lease=expected.has_dhcp,
         ip_version=lost_version,

@@ -26,7 +26,10 @@ from vswitchctl.topology.queries.routing import router_of
 
 
 class _AddressUse(NamedTuple):
-    """An IP address or address range that is used or reserved in a network."""
+    """An IP address or address range that is used or reserved in a network.
+
+    The fields are those of `AddressView` with the same names.
+    """
 
     network: str
     address: str
@@ -49,15 +52,20 @@ def address_views(
         key=lambda use: (use.network, Span.of(use.address)),
     )
     for number, use in enumerate(uses, 1):
-        index = index_subnets(topology.networks[use.network].subnets)
-        position = next(iter(index.positions(*Span.of(use.address))), None)
         located = use._replace(source=use.source or stored.source(use.entity))
         yield AddressView(
             topology=topology.name,
             number=number,
-            subnet="" if position is None else str(index.subnets[position]),
+            subnet=_find_subnet(topology, use),
             **located._asdict(),
         )
+
+
+def _find_subnet(topology: Topology, use: _AddressUse) -> str:
+    """Return the subnet of the network that contains an address, or '' if there is none."""
+    index = index_subnets(topology.networks[use.network].subnets)
+    position = next(iter(index.positions(*Span.of(use.address))), None)
+    return "" if position is None else str(index.subnets[position])
 
 
 def subnet_views(
@@ -81,7 +89,8 @@ def subnet_views(
         used = SpanSet(used_spans[name])
         for pool in NetworkPools(topology, name, named_addresses).pools:
             usable = pool.usable_addresses()
-            used_here = used.overlapping(Span.of(str(pool.subnet)))
+            subnet_span = Span.of(str(pool.subnet))
+            used_here = used.overlapping(subnet_span)
             size = _count_addresses(usable)
             unused = _count_addresses(without(usable, used_here))
             free = pool.count_free([*used_here, *waiting_spans[name]])
@@ -91,9 +100,7 @@ def subnet_views(
                 entity=Section.NETWORKS.id(name),
                 tenant=network.tenant,
                 subnet=str(pool.subnet),
-                ranges=tuple(
-                    text for text in network.range if Span.of(str(pool.subnet)).covers(Span.of(text))
-                ),
+                ranges=tuple(text for text in network.range if subnet_span.covers(Span.of(text))),
                 dhcp=network.dhcp is not None,
                 size=size,
                 used=size - unused,
@@ -120,6 +127,7 @@ def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
 def _list_address_uses(
     stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
 ) -> Iterable[_AddressUse]:
+    """Return all uses of addresses in a topology, in a stable order and without duplicates."""
     topology = stored.topology
     return dict.fromkeys(
         chain(
@@ -135,29 +143,37 @@ def _network_addresses(topology: Topology) -> Iterator[_AddressUse]:
     for name, network in topology.networks.items():
         entity = Section.NETWORKS.id(name)
         router = router_of(topology).get(name, "")
-        yield from (_AddressUse(name, address, "gateway", entity, router) for address in network.gateway)
-        if network.dhcp is not None and network.dhcp.gateway not in (None, *network.gateway):
-            yield _AddressUse(name, network.dhcp.gateway or "", "gateway", entity)
+        yield from (
+            _AddressUse(name, address, "gateway", entity, holder=router) for address in network.gateway
+        )
+        announced_gateway = None if network.dhcp is None else network.dhcp.gateway
+        if announced_gateway is not None and announced_gateway not in network.gateway:
+            yield _AddressUse(name, announced_gateway, "gateway", entity)
         for service in service_addresses(topology, name):
             yield _AddressUse(name, str(service.address), "dhcp", entity)
         for group_name, group in network.portgroups.items():
             for address in _single_addresses(group.allowed):
-                yield _AddressUse(name, address, "allowed", entity, f"{name}/{group_name}")
+                yield _AddressUse(name, address, "allowed", entity, holder=f"{name}/{group_name}")
         yield from (_AddressUse(name, addresses, "reserved", entity) for addresses in network.reserved)
 
 
 def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatView]) -> Iterable[_AddressUse]:
     """Return the IP addresses that routers use as next hops or for NAT, without duplicates."""
     next_hops = (
-        _AddressUse(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
+        _AddressUse(
+            route.network, route.via, "next-hop", route.entity, holder=route.router, source=route.source
+        )
         for route in routes
         if route.via and route.network
     )
     translated = (
-        _AddressUse(entry.outside, entry.address, "nat", entry.entity, entry.router, source=entry.source)
+        _AddressUse(
+            entry.outside, entry.address, "nat", entry.entity, holder=entry.router, source=entry.source
+        )
         for entry in translations
         if entry.outside and entry.address
     )
+    # Of several uses that differ only in their source line, keep the first.
     uses: dict[_AddressUse, _AddressUse] = {}
     for use in chain(next_hops, translated):
         uses.setdefault(use._replace(source=None), use)
@@ -204,11 +220,24 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
             assigned.add((network, address))
             yield _AddressUse(network, address, kind, entity, holder=end, mac=mac, host=host, dhcp=is_offered)
         for address in _single_addresses(interface.allowed):
-            yield _AddressUse(network, address, "allowed", entity, end, host=host)
-    # Include the VM NICs that could not be connected, because their addresses stay allocated.
-    for member in effective(stored.joined_nics):
-        for address in map(strip_prefix_length, member.ip.split()):
-            if member.network in topology.networks and (member.network, address) not in assigned:
-                entity = Section.NETWORKS.id(member.network)
-                holder = f"{member.name}:{member.mac}"
-                yield _AddressUse(member.network, address, "vm", entity, holder, member.mac, member.host)
+            yield _AddressUse(network, address, "allowed", entity, holder=end, host=host)
+    yield from _unconnected_nic_addresses(stored, assigned)
+
+
+def _unconnected_nic_addresses(stored: Stored, assigned: set[tuple[str, str]]) -> Iterator[_AddressUse]:
+    """Yield the addresses of VM NICs that could not be connected, because they stay allocated.
+
+    `assigned` holds the (network, address) pairs of the connected interfaces.
+    """
+    for nic in effective(stored.joined_nics):
+        for address in map(strip_prefix_length, nic.ip.split()):
+            if nic.network in stored.topology.networks and (nic.network, address) not in assigned:
+                yield _AddressUse(
+                    network=nic.network,
+                    address=address,
+                    kind="vm",
+                    entity=Section.NETWORKS.id(nic.network),
+                    holder=f"{nic.name}:{nic.mac}",
+                    mac=nic.mac,
+                    host=nic.host,
+                )

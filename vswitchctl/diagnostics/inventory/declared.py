@@ -68,15 +68,16 @@ class DeclaredService:
         `here` is an optional view of the database that contains only this host's topologies. Queries about
         this host read that view, to avoid loading the whole database.
         """
-        self._declared = store
-        self._here = store if here is None else here
+        self._database = store
+        self._local_database = store if here is None else here
         self._loop = loop
-        self._part_peers = peers
+        self._peers = peers
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
-        intent, deadlines = self._with_deadlines(self._each)
-        return self._views(intent, deadlines, self._request_remote_states(intent) if everywhere else None)
+        intent, deadlines = self._read_with_deadlines(self._each)
+        remote_states = self._request_remote_states(intent) if everywhere else None
+        return self._build_topology_views(intent, deadlines, remote_states)
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         """Return a stored topology with its document and the sync status of each object.
@@ -95,22 +96,25 @@ class DeclaredService:
         """Return the details of all topologies. Each remote host receives at most one request."""
         return self._build_details(self._each, everywhere)
 
-    def _with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
+    def _read_with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
         """Read topologies together with the times by which their generations must be confirmed."""
-        intent, waiting = read_with_unconfirmed(read, self._declared.unconfirmed)
+        intent, waiting = read_with_unconfirmed(read, self._database.unconfirmed)
         return intent, {(change.topology, change.generation): change.until for change in waiting}
 
     def _build_details(
         self, read: Callable[[], list[Stored]], everywhere: bool
     ) -> tuple[TopologyDetail, ...]:
-        intent, deadlines = self._with_deadlines(read)
+        intent, deadlines = self._read_with_deadlines(read)
         host = self._loop.host
         remote_states = self._request_remote_states(intent) if everywhere else None
         states = self._statuses(intent, remote_states)
         details = []
-        for stored, view in zip(intent, self._views(intent, deadlines, remote_states), strict=True):
+        for stored, view in zip(
+            intent, self._build_topology_views(intent, deadlines, remote_states), strict=True
+        ):
             listed_entities = entities(stored.topology)
-            if remote_states is None and stored.hosts - {host}:
+            uses_other_hosts = bool(stored.hosts - {host})
+            if remote_states is None and uses_other_hosts:
                 local_entities = entities_at(stored, host)
                 listed_entities = tuple(entity for entity in listed_entities if entity in local_entities)
             status = tuple(states.entity(stored, entity) for entity in listed_entities)
@@ -132,7 +136,7 @@ class DeclaredService:
 
         Raise NotFound if the topology does not exist.
         """
-        return find(read_including(self._declared, topology), topology)
+        return find(read_including(self._database, topology), topology)
 
     def host_labels(self, *, everywhere: bool = True) -> Mapping[str, dict[str, str]]:
         """Return the labels of each host. If `everywhere` is false, read only this host's topologies."""
@@ -143,18 +147,20 @@ class DeclaredService:
 
         Raise NotFound if the topology is unknown.
         """
-        stored = read_including(self._declared, topology).get(topology)
+        stored = read_including(self._database, topology).get(topology)
         current = stored.generation if stored is not None else 0
-        generations = self._declared.history(topology)
-        unconfirmed = self._declared.unconfirmed()
+        generations = self._database.history(topology)
+        unconfirmed = self._database.unconfirmed()
         return tuple(generation_views(topology, generations, current, unconfirmed))
 
     def changes(self, latest: int) -> tuple[GenerationView, ...]:
         """Return the most recent changes to all topologies, including destroyed topologies."""
-        current = {name: stored.generation for name, stored in self._declared.read().items()}
-        changes = [(name, entry) for name, history in self._declared.histories().items() for entry in history]
-        changes.sort(key=lambda change: change[1].time or datetime.min.replace(tzinfo=UTC))
-        unconfirmed = self._declared.unconfirmed()
+        current = {name: stored.generation for name, stored in self._database.read().items()}
+        changes = [(name, entry) for name, history in self._database.histories().items() for entry in history]
+        # Sort the (topology, generation) pairs by time. A generation without a time counts as the oldest.
+        earliest = datetime.min.replace(tzinfo=UTC)
+        changes.sort(key=lambda change: change[1].time or earliest)
+        unconfirmed = self._database.unconfirmed()
         views: list[GenerationView] = []
         for name, generation in changes[-latest:]:
             views += generation_views(name, (generation,), current.get(name, 0), unconfirmed)
@@ -166,7 +172,7 @@ class DeclaredService:
         Raise NotFound if the generation does not exist, and InvalidTopology if its document is no longer
         valid.
         """
-        document, sources = self._declared.document(topology, generation)
+        document, sources = self._database.document(topology, generation)
         return TopologyDocument(topology=document, sources=dict(sources), exact=True)
 
     def links(self) -> tuple[LinkView, ...]:
@@ -227,51 +233,57 @@ class DeclaredService:
 
         Return None if this daemon has no client for other hosts.
         """
-        if self._part_peers is None:
+        if self._peers is None:
             return None
-        return request_remote_states(intent, self._loop.host, self._declared.hosts, self._part_peers)
+        return request_remote_states(intent, self._loop.host, self._database.hosts, self._peers)
 
-    def _statuses(self, intent: Collection[Stored], elsewhere: RemoteStates | None) -> Statuses:
+    def _statuses(self, intent: Collection[Stored], remote_states: RemoteStates | None) -> Statuses:
         last_pass = self._loop.snapshot().last_pass
-        if elsewhere is None:
+        if remote_states is None:
             return Statuses(last_pass)
         host = self._loop.host
+        # For each topology that also uses other hosts, list the objects that are on this host.
         entities_here = {
             stored.topology.name: entities_at(stored, host) for stored in intent if stored.hosts - {host}
         }
-        return Statuses(last_pass, elsewhere.entities, entities_here)
+        return Statuses(last_pass, remote_states.entities, entities_here)
 
-    def _views(
-        self, intent: Sequence[Stored], deadlines: Deadlines, elsewhere: RemoteStates | None
+    def _build_topology_views(
+        self, intent: Sequence[Stored], deadlines: Deadlines, remote_states: RemoteStates | None
     ) -> tuple[TopologyView, ...]:
         last_pass = self._loop.snapshot().last_pass
-        states: dict[str, State] = {}
-        # For a topology that does not use this host, show the last status that its hosts reported.
-        if elsewhere is None:
-            absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
-            reports = self._declared.all_reports() if absent else {}
-            for stored in absent:
-                states[stored.topology.name] = reported_status(stored, reports.get(stored.topology.name, {}))
+        if remote_states is None:
+            states = self._reported_states(intent)
         else:
+            states = {}
             for stored in intent:
                 view = topology_view(stored, last_pass)
-                own_state = [(view.status, view.reason)] if stored.concerns(self._loop.host) else []
-                states[view.name] = merged_state(
-                    [*own_state, *elsewhere.topologies.get(view.name, {}).values()]
-                )
+                local_state = [(view.status, view.reason)] if stored.concerns(self._loop.host) else []
+                state_by_host = remote_states.topologies.get(view.name, {})
+                states[view.name] = merged_state([*local_state, *state_by_host.values()])
         views = (topology_view(stored, last_pass, states.get(stored.topology.name)) for stored in intent)
         return tuple(
             view.model_copy(update={"confirm_by": deadlines.get((view.name, view.generation))})
             for view in views
         )
 
+    def _reported_states(self, intent: Sequence[Stored]) -> dict[str, State]:
+        """Return the last status that its hosts reported for each topology that does not use this host."""
+        absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
+        reports = self._database.all_reports() if absent else {}
+        states = {}
+        for stored in absent:
+            name = stored.topology.name
+            states[name] = reported_status(stored, reports.get(name, {}))
+        return states
+
     def _each_local(self) -> list[Stored]:
         """Return the topologies of this host, as far as the caller of the request may see them."""
-        return list_caller_parts(self._here.read())
+        return list_caller_parts(self._local_database.read())
 
     def _each(self) -> list[Stored]:
         """Return the topologies of all hosts, as far as the caller of the request may see them."""
-        return list_caller_parts(self._declared.read())
+        return list_caller_parts(self._database.read())
 
 
 def find(intent: Intent, name: str) -> Stored:

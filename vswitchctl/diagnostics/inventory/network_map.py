@@ -44,13 +44,14 @@ def network_map(details: Iterable[TopologyDetail], host: str) -> NetworkMap:
 
 def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str) -> Iterator[MapNode]:
     topology = detail.document
-    places = placement(topology)
+    host_by_node = placement(topology)
     routers = router_of(topology)
     for name, node in topology.nodes.items():
         interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
-        networks = {interface.network: None for interface in interfaces.values()}
         if isinstance(node, LinuxBridge | Uplink) and node.network:
-            networks = {node.network: None}
+            networks = [node.network]
+        else:
+            networks = [interface.network for interface in interfaces.values()]
         ends = tuple(f"{name}:{interface}" for interface in interfaces)
         status, reason = _worst_status(
             states, (Section.NODES.id(name), *(Section.INTERFACES.id(end) for end in ends))
@@ -65,9 +66,9 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             topology=topology.name,
             name=name,
             kind=node.kind,
-            host=(places[name] or host) if name in places else "",
+            host=(host_by_node[name] or host) if name in host_by_node else "",
             tenant=getattr(node, "tenant", ""),
-            networks=tuple(networks),
+            networks=tuple(dict.fromkeys(networks)),
             addresses=tuple(addresses),
             macs=tuple(map(topology.endpoint_mac, ends)),
             acls=tuple(dict.fromkeys(acls)),
@@ -117,21 +118,29 @@ def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
     such as 'VLAN 10'. This name is unique, because node names cannot contain spaces.
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
-    switches: dict[str, dict[str, str]] = defaultdict(dict)
-    if uplinks:
-        for link in topology.links:
-            for end, switch in link.ways:
-                if end in uplinks:
-                    for network in networks_of(uplinks[end]):
-                        switches[network][end] = switch
+    switches = _switches_by_network(topology, uplinks)
     uplinks_by_tag: dict[int, set[str]] = defaultdict(set)
     for network, members in lans_of(topology, switches).items():
         for name in members:
             uplinks_by_tag[uplinks[name].trunk[network]].add(name)
+    # All tags that connect the same uplinks form one LAN.
     tags_by_uplinks: dict[frozenset[str], list[int]] = defaultdict(list)
     for tag, names in sorted(uplinks_by_tag.items()):
         tags_by_uplinks[frozenset(names)].append(tag)
     return {_lan_name(tags): sorted(names) for names, tags in tags_by_uplinks.items()}
+
+
+def _switches_by_network(topology: Topology, uplinks: Mapping[str, Uplink]) -> dict[str, dict[str, str]]:
+    """Return {network: {uplink: the switch that it is linked to}} for the networks of some uplinks."""
+    switches: dict[str, dict[str, str]] = defaultdict(dict)
+    if not uplinks:
+        return switches
+    for link in topology.links:
+        for end, switch in link.ways:
+            if end in uplinks:
+                for network in networks_of(uplinks[end]):
+                    switches[network][end] = switch
+    return switches
 
 
 def _lan_name(tags: list[int]) -> str:

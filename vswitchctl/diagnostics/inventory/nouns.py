@@ -21,25 +21,32 @@ StatusOf = Callable[[Iterable[Owner]], tuple[Status, str]]
 def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
     """Yield the API view of every network, in the order of the topology file."""
     topology = stored.topology
-    ends: dict[str, list[str]] = defaultdict(list)
+    ends_by_network: dict[str, list[str]] = defaultdict(list)
     for end, interface in topology.endpoints().items():
-        ends[interface.network].append(end)
-    links: dict[str, list[EntityId]] = defaultdict(list)
+        ends_by_network[interface.network].append(end)
+    links_by_end: dict[str, list[EntityId]] = defaultdict(list)
     for link in topology.links:
         for end in link.ends:
-            links[end].append(Section.LINKS.id(link_name(link)))
+            links_by_end[end].append(Section.LINKS.id(link_name(link)))
     for name, network in topology.networks.items():
-        owned = [Section.NETWORKS.id(name)]
-        for end in ends[name]:
-            owned += links[end]
-        status, reason = worst(Owner(topology.name, entity) for entity in owned)
+        # A network's status includes the links of its endpoints.
+        entities = [Section.NETWORKS.id(name)]
+        for end in ends_by_network[name]:
+            entities += links_by_end[end]
+        status, reason = worst(Owner(topology.name, entity) for entity in entities)
         yield NetworkView(
-            **declared_fields(stored, "networks", name, network), tenant=network.tenant,
-            tag=stored.tags[name], subnets=network.subnets, gateway=network.gateway, mtu=network.mtu,
-            endpoints=len(ends[name]),
+            **declared_fields(stored, "networks", name, network),
+            tenant=network.tenant,
+            tag=stored.tags[name],
+            subnets=network.subnets,
+            gateway=network.gateway,
+            mtu=network.mtu,
+            endpoints=len(ends_by_network[name]),
             routers=tuple(router for router, spec in topology.routers.items() if name in spec.networks),
-            dhcp=domain_of(name, network) if network.dhcp is not None else "", status=status, reason=reason,
-        )  # fmt: skip
+            dhcp=domain_of(name, network) if network.dhcp is not None else "",
+            status=status,
+            reason=reason,
+        )
 
 
 def host_labels(topologies: Iterable[Topology]) -> dict[str, dict[str, str]]:
@@ -69,12 +76,20 @@ def generation_views(
             pending = change
             break
     for entry in generations:
-        timer = pending if entry.number == current else None
+        is_current = entry.number == current
+        unconfirmed = pending if is_current else None
         yield GenerationView(
-            topology=topology, generation=entry.number, time=entry.time, kind=entry.kind,
-            summary=entry.summary, host=entry.host, by=entry.by, current=entry.number == current,
-            confirm_by=timer.until if timer else None, rolls_back_to=timer.back if timer else None,
-        )  # fmt: skip
+            topology=topology,
+            generation=entry.number,
+            time=entry.time,
+            kind=entry.kind,
+            summary=entry.summary,
+            host=entry.host,
+            by=entry.by,
+            current=is_current,
+            confirm_by=unconfirmed.until if unconfirmed else None,
+            rolls_back_to=unconfirmed.back if unconfirmed else None,
+        )
 
 
 def declared_fields(stored: Stored, section: str, name: str, value: Any) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import REPLY_TIMEOUT
-from vswitchctl.diagnostics.inventory.views import Statuses
+from vswitchctl.diagnostics.inventory.views import State, Statuses
 from vswitchctl.errors import Conflict, RetryableError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.entity_id import Section
@@ -20,6 +20,7 @@ from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass
 
 PASS_TIMEOUT = 0.2
 """A query for the host's state waits this many seconds for the current reconcile pass to end.
@@ -54,21 +55,12 @@ class ObservedService(DeclaredService):
 
     def is_silent(self, host: str) -> bool:
         """Check whether the daemon of a remote host fails to reply."""
-        return self._part_peers is not None and is_host_silent(self._part_peers, host)
+        return self._peers is not None and is_host_silent(self._peers, host)
 
     def hosts(self) -> tuple[HostView, ...]:
         """Return the status, the datapath type and the Open vSwitch version of this host."""
         last_pass = self._loop.snapshot().last_pass
-        failed = [name for name, outcome in last_pass.outcomes.items() if not outcome.verified]
-        if last_pass.stale:
-            status = Status.STALE
-            reason = last_pass.stale
-        elif failed:
-            status = Status.FAILED
-            reason = f"number of topologies that are not in sync: {len(failed)}"
-        else:
-            status = Status.IN_SYNC
-            reason = ""
+        status, reason = _sync_status(last_pass)
         datapath = ""
         version = ""
         try:
@@ -94,7 +86,9 @@ class ObservedService(DeclaredService):
                 },
                 datapath=datapath,
                 ovs_version=version,
-                topologies=sum(stored.concerns(self._host) for stored in self._here.read().values()),
+                topologies=sum(
+                    stored.concerns(self._host) for stored in self._local_database.read().values()
+                ),
                 flows=sum(len(table) for table in last_pass.desired.flows.values()),
                 last_sync_seconds=last_pass.seconds,
                 libvirt="" if self._loop.domains is None else self._loop.domains.transport,
@@ -105,7 +99,9 @@ class ObservedService(DeclaredService):
         """Read the Open vSwitch database. If a reconcile pass blocks the read, return the cached state."""
         timeout = -1 if last_state is None else PASS_TIMEOUT  # Without a cached state, wait indefinitely.
         with self._loop.try_pause(timeout) as is_paused:
-            return self._loop.ovs.read() if is_paused or last_state is None else last_state
+            if is_paused or last_state is None:
+                return self._loop.ovs.read()
+            return last_state
 
     def forget_host(self, name: str) -> None:
         """Delete the record of a host that no longer exists.
@@ -113,22 +109,22 @@ class ObservedService(DeclaredService):
         Raise NotFound if the host is unknown. Raise Conflict if its daemon still replies or a topology still
         uses the host.
         """
-        if name == self._host or self._answers(name):
+        if name == self._host or self._daemon_replies(name):
             raise Conflict(
                 f"cannot forget host '{name}', because its daemon still replies",
                 "first stop the daemon on that host with: vswitchctl down",
             )
-        self._declared.forget_host(name)
+        self._database.forget_host(name)
 
-    def _answers(self, host: str) -> bool:
+    def _daemon_replies(self, host: str) -> bool:
         """Check whether a host's daemon replies. Raise NotFound if the host is unknown."""
-        return self._part_peers is not None and is_daemon_running(self._part_peers, host, REPLY_TIMEOUT)
+        return self._peers is not None and is_daemon_running(self._peers, host, REPLY_TIMEOUT)
 
     def bridges(self) -> tuple[BridgeView, ...]:
         """Return the Open vSwitch bridges and Linux bridges that the topologies have on this host."""
         last_pass = self._loop.snapshot().last_pass
         states = Statuses(last_pass)
-        masters = Counter(
+        port_counts = Counter(
             end.master
             for veth in last_pass.desired.netlink.veths.values()
             for end in (veth.a, veth.b)
@@ -141,10 +137,14 @@ class ObservedService(DeclaredService):
             status, reason = states.of(linux.owner)
             views.append(
                 BridgeView(
-                    name=name, kind="linux-bridge", topology=linux.owner.topology,
-                    ports=masters[name], status=status, reason=reason,
+                    name=name,
+                    kind="linux-bridge",
+                    topology=linux.owner.topology,
+                    ports=port_counts[name],
+                    status=status,
+                    reason=reason,
                 )
-            )  # fmt: skip
+            )
         return tuple(views)
 
     def ports(self) -> tuple[PortView, ...]:
@@ -155,18 +155,37 @@ class ObservedService(DeclaredService):
         with self._loop.paused():
             ofports = self._loop.ofports()
         views = []
-        hidden = {name for name, stored in self._here.read().items() if not concerns_caller(stored.topology)}
+        hidden_topologies = {
+            name
+            for name, stored in self._local_database.read().items()
+            if not concerns_caller(stored.topology)
+        }
         ports = last_pass.desired.ovs.ports.items()
-        visible = [(key, port) for key, port in ports if port.owner.topology not in hidden]
+        visible = [(key, port) for key, port in ports if port.owner.topology not in hidden_topologies]
         for key, port in sorted(visible):
             status, reason = states.of(port.owner)
             views.append(
                 PortView(
-                    bridge=key.bridge, name=key.name, ofport=ofports.get(key),
+                    bridge=key.bridge,
+                    name=key.name,
+                    ofport=ofports.get(key),
                     type="bond" if port.bond is not None else port.type or "system",
                     members=bonds[key].text if key in bonds else "",
-                    towards=last_pass.desired.towards.get(key, ""), topology=port.owner.topology,
-                    entity=port.owner.entity, status=status, reason=reason,
+                    towards=last_pass.desired.towards.get(key, ""),
+                    topology=port.owner.topology,
+                    entity=port.owner.entity,
+                    status=status,
+                    reason=reason,
                 )
-            )  # fmt: skip
+            )
         return tuple(views)
+
+
+def _sync_status(last_pass: Pass) -> State:
+    """Return the status of this host after a reconcile pass, with its reason."""
+    if last_pass.stale:
+        return Status.STALE, last_pass.stale
+    failed = [name for name, outcome in last_pass.outcomes.items() if not outcome.verified]
+    if failed:
+        return Status.FAILED, f"number of topologies that are not in sync: {len(failed)}"
+    return Status.IN_SYNC, ""

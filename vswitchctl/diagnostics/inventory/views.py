@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import chain
+from typing import NamedTuple
 
 from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.compiler.wiring_links import link_kind
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
@@ -59,13 +61,14 @@ class Statuses:
         - `elsewhere` holds the objects, such as links, that are out of sync on remote hosts.
         - `here` says which objects are on this host, for each topology that uses remote hosts.
         """
-        self._last = last
+        self._last_pass = last
         self._remote_states = elsewhere or {}
         self._local_entities = here or {}
 
     def of(self, owner: Owner) -> State:
         own_state = self._local_state(owner)
         status, _ = own_state
+        # If this host is stale or still applying, that says nothing about an object on another host.
         if status in TOPOLOGY_WIDE_STATUSES and not self._is_local(owner):
             own_state = Status.IN_SYNC, ""
         remote_state = self._remote_states.get(owner)
@@ -76,10 +79,10 @@ class Statuses:
         return local_entities is None or owner.entity in local_entities
 
     def _local_state(self, owner: Owner) -> State:
-        outcome = self._last.outcomes.get(owner.topology)
+        outcome = self._last_pass.outcomes.get(owner.topology)
         fault = None if outcome is None else outcome.failures.get(whole_topology(owner.topology))
-        if self._last.stale or fault:
-            return Status.STALE, self._last.stale or f"the topology {fault}"
+        if self._last_pass.stale or fault:
+            return Status.STALE, self._last_pass.stale or f"the topology {fault}"
         if outcome is None:
             return Status.APPLYING, "not reconciled yet"
         if owner in outcome.failures:
@@ -103,8 +106,8 @@ class Statuses:
 
     def uncertain(self, topology: str) -> AbstractSet[str] | None:
         """Return the objects that may be out of sync, or None if the whole topology may be out of sync."""
-        outcome = self._last.outcomes.get(topology)
-        if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
+        outcome = self._last_pass.outcomes.get(topology)
+        if self._last_pass.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
         owners = chain(outcome.failures, outcome.pending, outcome.remarks, self._remote_states)
         return {owner.entity for owner in owners if owner.topology == topology}
@@ -140,15 +143,19 @@ def _topology_status(stored: Stored, outcome: Outcome | None, stale: str) -> tup
         return Status.STALE, stale
     if outcome is None or outcome.generation != stored.generation:
         return Status.APPLYING, ""
-    for status, reasons in ((Status.FAILED, outcome.failures), (Status.PENDING, outcome.pending)):
-        if reasons:
-            of_whole_topology = [
-                (owner, text) for owner, text in reasons.items() if owner.entity == "topology"
-            ]
-            owner, reason = min(of_whole_topology or reasons.items())
-            suffix = f" (and {len(reasons) - 1} more)" if len(reasons) > 1 else ""
-            return status, f"{owner.entity}: {reason}{suffix}"
+    if outcome.failures:
+        return Status.FAILED, _summarise_reasons(outcome.failures)
+    if outcome.pending:
+        return Status.PENDING, _summarise_reasons(outcome.pending)
     return Status.IN_SYNC, ""
+
+
+def _summarise_reasons(reasons: Mapping[Owner, str]) -> str:
+    """Quote one reason, preferably one about the whole topology, and count the others."""
+    of_whole_topology = [(owner, text) for owner, text in reasons.items() if owner.entity == "topology"]
+    owner, reason = min(of_whole_topology or reasons.items())
+    suffix = f" (and {len(reasons) - 1} more)" if len(reasons) > 1 else ""
+    return f"{owner.entity}: {reason}{suffix}"
 
 
 def reported_status(stored: Stored, reports: Mapping[str, Report]) -> tuple[Status, str]:
@@ -173,27 +180,39 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
     topology = stored.topology
     local_nodes = nodes_at(stored, host)
     facts = Facts(host=host)
-    wiring = compile_wiring(topology, facts, stored.home)
-    devices: dict[str, list[str]] = defaultdict(list)
-    for veth in wiring.netlink.veths.values():
-        devices[veth.owner.entity] += [end.name for end in (veth.a, veth.b) if not end.namespace]
-    for key, port in wiring.ovs.ports.items():
-        if key.name not in devices[port.owner.entity]:
-            devices[port.owner.entity].append(key.name)
-    for attachment, key in wiring.bonds.items():
-        members = wiring.ovs.ports[key].devices(key.name)
-        link_port = wiring.ovs.ports[wiring.ports[attachment]]
-        devices[link_port.owner.entity] = list(members)
+    devices = _devices_by_entity(compile_wiring(topology, facts, stored.home))
     for link in topology.links:
         if local_nodes.isdisjoint(split_end(end).node for end in link.ends):
             continue
         entity = Section.LINKS.id(link_name(link))
         status, reason = states.of(Owner(topology.name, entity))
         yield LinkView(
-            topology=topology.name, name=link_name(link), a=link.ends[0], b=link.ends[1],
-            kind=link_kind(topology, link, facts), cost=link.cost, devices=" ".join(devices[entity]),
-            status=status, reason=reason,
-        )  # fmt: skip
+            topology=topology.name,
+            name=link_name(link),
+            a=link.ends[0],
+            b=link.ends[1],
+            kind=link_kind(topology, link, facts),
+            cost=link.cost,
+            devices=" ".join(devices[entity]),
+            status=status,
+            reason=reason,
+        )
+
+
+def _devices_by_entity(wiring: Wiring) -> dict[str, list[str]]:
+    """Return the names of the devices that implement each link, except those inside namespaces."""
+    devices: dict[str, list[str]] = defaultdict(list)
+    for veth in wiring.netlink.veths.values():
+        devices[veth.owner.entity] += [end.name for end in (veth.a, veth.b) if not end.namespace]
+    for key, port in wiring.ovs.ports.items():
+        if key.name not in devices[port.owner.entity]:
+            devices[port.owner.entity].append(key.name)
+    # The link of a bond lists the NICs of the bond instead of its own ports.
+    for attachment, key in wiring.bonds.items():
+        members = wiring.ovs.ports[key].devices(key.name)
+        link_port = wiring.ovs.ports[wiring.ports[attachment]]
+        devices[link_port.owner.entity] = list(members)
+    return devices
 
 
 def change_view(change: Change, sources: Mapping[str, str]) -> ChangeView:
@@ -207,11 +226,26 @@ def change_view(change: Change, sources: Mapping[str, str]) -> ChangeView:
     )
 
 
-_FLOW_REASONS = {
+_CHANGE_REASONS = {
     Action.ADD: "declared, not there",
     Action.CHANGE: "differs",
     Action.REMOVE: "no longer declared",
 }
+
+
+class _FlowChange(NamedTuple):
+    action: Action
+    flow: Flow
+    old_actions: str = ""
+
+
+def _list_flow_changes(delta: Delta[FlowKey, FlowValue]) -> Iterator[_FlowChange]:
+    for key, value in delta.add.items():
+        yield _FlowChange(Action.ADD, Flow(key, value))
+    for key, (old_value, value) in delta.change.items():
+        yield _FlowChange(Action.CHANGE, Flow(key, value), describe(Flow(key, old_value)).actions_text)
+    for key, value in delta.remove.items():
+        yield _FlowChange(Action.REMOVE, Flow(key, value))
 
 
 def flow_changes(
@@ -220,23 +254,17 @@ def flow_changes(
     desired: DesiredState,
     stored: Stored,
 ) -> Iterable[ChangeView]:
-    rows = [(Action.ADD, key, value, "") for key, value in delta.add.items()]
-    rows += [
-        (Action.CHANGE, key, value, describe(Flow(key, old)).actions_text)
-        for key, (old, value) in delta.change.items()
-    ]
-    rows += [(Action.REMOVE, key, value, "") for key, value in delta.remove.items()]
-    for action, key, value, old in rows:
-        view = flow_view(bridge, Flow(key, value), desired.cookies)
+    for action, flow, old_actions in _list_flow_changes(delta):
+        view = flow_view(bridge, flow, desired.cookies)
         owner = parse_owner(view.entity)
         yield ChangeView(
             action=action.value,
             kind="flow",
             name=f"{bridge} {view.table},priority={view.priority},{view.match}",
             entity=view.entity,
-            reason=_FLOW_REASONS[action],
+            reason=_CHANGE_REASONS[action],
             source=stored.source(owner.entity, view.rule) if owner else None,
-            detail=f"{old} -> {view.actions}" if old else view.actions,
+            detail=f"{old_actions} -> {view.actions}" if old_actions else view.actions,
         )
 
 
@@ -262,7 +290,7 @@ def meter_changes(
             kind="meter",
             name=f"{bridge}:{meter}",
             entity=entity,
-            reason=_FLOW_REASONS[action],
+            reason=_CHANGE_REASONS[action],
             source=stored.sources.get(entity),
             detail=detail,
         )

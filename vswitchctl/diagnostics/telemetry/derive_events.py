@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Protocol
 
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.domains import Domain, ObservedDomains
@@ -32,13 +33,13 @@ def derive_events(
     before: Pass, after: Pass, pass_changes: PassChanges, drifted: OpenDrift
 ) -> tuple[tuple[NewEvent, ...], OpenDrift]:
     """Return the events to log after a reconcile pass, and any unrepaired configuration drift."""
-    drift = find_drift(before, after, pass_changes)
-    all_drift = {**drifted, **{item.owner: item for item in drift}}
+    new_drift = find_drift(before, after, pass_changes)
+    all_drift = {**drifted, **{item.owner: item for item in new_drift}}
     repaired = [item for item in all_drift.values() if healed(item, after)]
     events = (
         *_host_session_events(before, after),
         *_observed_state_events(before, after, pass_changes.found),
-        *(_drift_event(EventKind.DRIFT_FOUND, item) for item in drift),
+        *(_drift_event(EventKind.DRIFT_FOUND, item) for item in new_drift),
         *(_drift_event(EventKind.DRIFT_HEALED, item) for item in repaired),
         *_topology_events(before.outcomes, after),
     )
@@ -103,9 +104,15 @@ def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs 
 
 def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
     yield from _bridge_events(previous.owned.bridges, current.owned.bridges)
-    have_ports_changed = previous.ofports != current.ofports
-    keys = (previous.ofports.keys() | current.ofports.keys()) if have_ports_changed else ()
-    for key in sorted(keys):
+    if previous.ofports != current.ofports:
+        yield from _port_events(previous, current)
+    if previous.owned.ports != current.owned.ports:
+        yield from _link_events(_patch_links(previous.owned.ports), _patch_links(current.owned.ports))
+
+
+def _port_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
+    """Report the added and removed ports. A port with a new OpenFlow number counts as both."""
+    for key in sorted(previous.ofports.keys() | current.ofports.keys()):
         old = previous.ofports.get(key)
         new = current.ofports.get(key)
         if old == new:
@@ -114,8 +121,6 @@ def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewE
             yield _port_event(EventKind.PORT_GONE, key, previous.owned.ports[key], old)
         if new is not None and key in current.owned.ports:
             yield _port_event(EventKind.PORT_PLUGGED, key, current.owned.ports[key], new)
-    if previous.owned.ports != current.owned.ports:
-        yield from _link_events(_patch_links(previous.owned.ports), _patch_links(current.owned.ports))
 
 
 def _patch_links(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
@@ -133,40 +138,75 @@ def _port_event(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -
         message = f"port {port} was removed from bridge {key.bridge}"
     extra = {} if vif is None else {"domain": vif.domain, "mac": vif.attached_mac}
     return NewEvent(
-        kind, message, spec.owner.topology, spec.owner.entity,
+        kind,
+        message,
+        spec.owner.topology,
+        spec.owner.entity,
         {"bridge": key.bridge, "port": key.name, "ofport": number, **extra},
-    )  # fmt: skip
+    )
 
 
-def _bridge_events(previous: Mapping[str, object], current: Mapping[str, object]) -> Iterator[NewEvent]:
-    kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
-    for kind, changed, others in kinds:
-        for name in sorted(changed.keys() - others.keys()):
-            # Both Open vSwitch bridges and Linux bridges have an `owner` attribute.
-            owner: Owner = getattr(changed[name], "owner")  # noqa: B009
-            # Skip helper bridges that were created for links, because links get their own events.
-            if Section.LINKS.has(owner.entity):
-                continue
-            change = "was created" if kind is EventKind.BRIDGE_MADE else "was deleted"
-            yield NewEvent(kind, f"bridge {name} {change}", *owner, {"bridge": name})
+class _Owned(Protocol):
+    """An Open vSwitch bridge or a Linux bridge."""
+
+    @property
+    def owner(self) -> Owner: ...
+
+
+def _bridge_events(previous: Mapping[str, _Owned], current: Mapping[str, _Owned]) -> Iterator[NewEvent]:
+    for name, owner in _bridges_only_in(previous, other=current):
+        yield NewEvent(
+            EventKind.BRIDGE_GONE,
+            f"bridge {name} was deleted",
+            owner.topology,
+            owner.entity,
+            {"bridge": name},
+        )
+    for name, owner in _bridges_only_in(current, other=previous):
+        yield NewEvent(
+            EventKind.BRIDGE_MADE,
+            f"bridge {name} was created",
+            owner.topology,
+            owner.entity,
+            {"bridge": name},
+        )
+
+
+def _bridges_only_in(
+    bridges: Mapping[str, _Owned], other: Mapping[str, _Owned]
+) -> Iterator[tuple[str, Owner]]:
+    for name in sorted(bridges.keys() - other.keys()):
+        owner = bridges[name].owner
+        # Skip helper bridges that were created for links, because links get their own events.
+        if not Section.LINKS.has(owner.entity):
+            yield name, owner
 
 
 def _netlink_events(previous: ObservedNetlink, current: ObservedNetlink) -> Iterator[NewEvent]:
     yield from _bridge_events(previous.owned.linux_bridges, current.owned.linux_bridges)
     if previous.owned.veths is not current.owned.veths:
         old = {key: veth.owner for key, veth in previous.owned.veths.items()}
-        yield from _link_events(old, {key: veth.owner for key, veth in current.owned.veths.items()})
+        new = {key: veth.owner for key, veth in current.owned.veths.items()}
+        yield from _link_events(old, new)
 
 
 def _link_events(previous: Mapping[str, Owner], current: Mapping[str, Owner]) -> Iterator[NewEvent]:
-    for kind, changed, others in (
-        (EventKind.LINK_GONE, previous, current),
-        (EventKind.LINK_MADE, current, previous),
-    ):
-        for key in sorted(changed.keys() - others.keys()):
-            owner = changed[key]
-            change = "was created" if kind is EventKind.LINK_MADE else "was deleted"
-            yield NewEvent(kind, f"link {split_entity(owner.entity).name} {change}", *owner)
+    for key in sorted(previous.keys() - current.keys()):
+        owner = previous[key]
+        yield NewEvent(
+            EventKind.LINK_GONE,
+            f"link {split_entity(owner.entity).name} was deleted",
+            owner.topology,
+            owner.entity,
+        )
+    for key in sorted(current.keys() - previous.keys()):
+        owner = current[key]
+        yield NewEvent(
+            EventKind.LINK_MADE,
+            f"link {split_entity(owner.entity).name} was created",
+            owner.topology,
+            owner.entity,
+        )
 
 
 def _libvirt_events(previous: ObservedDomains, current: ObservedDomains) -> Iterator[NewEvent]:
@@ -206,7 +246,13 @@ def _drift_event(kind: EventKind, drift: Drift) -> NewEvent:
         message = f"{name} no longer matches the topology: {drift.text}"
     else:
         message = f"{name} matches the topology again"
-    return NewEvent(kind, message, *drift.owner, {"what": drift.text, "resources": len(drift.what)})
+    return NewEvent(
+        kind,
+        message,
+        drift.owner.topology,
+        drift.owner.entity,
+        {"what": drift.text, "resources": len(drift.what)},
+    )
 
 
 def _topology_events(previous: Mapping[str, Outcome], after: Pass) -> Iterator[NewEvent]:

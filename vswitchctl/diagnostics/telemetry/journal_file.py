@@ -23,7 +23,7 @@ from vswitchctl.settings import EVENT_FILES
 
 LOG = logging.getLogger(__name__)
 
-MAX_FILE_BYTES: Final = 2 << 20
+MAX_FILE_BYTES: Final = 2 * 1024 * 1024
 """A file that would exceed this size replaces the previous one, so the events need at most twice as much."""
 
 SAVE_INTERVAL: Final = 1.0
@@ -31,7 +31,7 @@ SAVE_INTERVAL: Final = 1.0
 
 RETRY_INTERVAL: Final = 30.0
 
-_SAVED: Final = EventFilter(frozenset(SUBJECTS) - {EventKind.ACL_LOG.subject})
+_KINDS_TO_SAVE: Final = EventFilter(frozenset(SUBJECTS) - {EventKind.ACL_LOG.subject})
 _MARK: Final = re.compile(rb"saved ([0-9a-f]+) ([0-9]{1,18})\.")
 """A mark is 'saved RUN_ID LAST_EVENT_NUMBER.'. A line that a crash has cut short lacks the final dot."""
 
@@ -41,13 +41,13 @@ class JournalFile(Worker):
 
     def __init__(self, directory: Path, max_bytes: int = MAX_FILE_BYTES) -> None:
         super().__init__("save the events", self._save_new_events, SAVE_INTERVAL)
-        self._previous = directory / EVENT_FILES[0]
-        self._current = directory / EVENT_FILES[1]
+        self._previous_file = directory / EVENT_FILES[0]
+        self._current_file = directory / EVENT_FILES[1]
         self._max_bytes = max_bytes
         self._has_failed = False
         self.journal = Journal()
         self._restore()
-        self._saved = self.journal.last
+        self._last_saved_number = self.journal.last
         self.journal.follow(self.wake)
 
     def close(self) -> None:
@@ -57,19 +57,21 @@ class JournalFile(Worker):
 
     def _restore(self) -> None:
         events: list[EventView] = []
-        ends: dict[str, int] = {}
-        for line in (*self._read(self._previous), *self._read(self._current)):
+        last_number_by_run: dict[str, int] = {}
+        for line in (*self._read(self._previous_file), *self._read(self._current_file)):
             mark = _MARK.fullmatch(line)
             if mark:
-                ends[mark[1].decode()] = int(mark[2])
+                run_id, last_number = mark.groups()
+                last_number_by_run[run_id.decode()] = int(last_number)
                 continue
             # A crash can tear a line, and a newer release may have written an unknown kind of event.
             with suppress(ValidationError):
                 event = EventView.model_validate_json(line)
-                # A write that failed halfway is repeated from its beginning.
-                if event.time.tzinfo and event.number > (events[-1].number if events else 0):
+                # A write that failed halfway is repeated from its beginning, which duplicates events.
+                is_new = event.number > (events[-1].number if events else 0)
+                if event.time.tzinfo and is_new:
                     events.append(event)
-        self.journal.restore(events[-MAX_EVENTS:], ends)
+        self.journal.restore(events[-MAX_EVENTS:], last_number_by_run)
 
     def _read(self, path: Path) -> list[bytes]:
         try:
@@ -87,32 +89,40 @@ class JournalFile(Worker):
 
     def _save(self, *, is_final: bool) -> None:
         try:
-            while self.journal.last > self._saved:
-                events, last = self.journal.unsaved(self._saved, _SAVED)
-                if events or is_final:
-                    lines = [event.model_dump_json() for event in events]
-                    self._append([*lines, f"saved {self.journal.life} {last}."])
-                if not events:
-                    break
-                self._saved = last
+            self._append_unsaved(is_final=is_final)
         except OSError as error:
             if not self._has_failed:
                 LOG.warning(
                     "cannot save the events in %s, so a restart would lose the latest ones: %s",
-                    self._current,
+                    self._current_file,
                     error.strerror,
                 )
             self._has_failed = True
         else:
             self._has_failed = False
 
+    def _append_unsaved(self, *, is_final: bool) -> None:
+        """Write the new events in batches, each followed by a mark.
+
+        If only ACL log lines are new, nothing is written until the final call, which writes just the mark.
+        """
+        while self.journal.last > self._last_saved_number:
+            events, last = self.journal.unsaved(self._last_saved_number, _KINDS_TO_SAVE)
+            if events or is_final:
+                lines = [event.model_dump_json() for event in events]
+                self._append([*lines, f"saved {self.journal.life} {last}."])
+            if not events:
+                break
+            self._last_saved_number = last
+
     def _append(self, lines: list[str]) -> None:
         # The leading line break ends a line that a crash or a full disk has torn.
-        data = "".join(f"\n{line}" for line in lines).encode()[-self._max_bytes :]
+        data = "".join(f"\n{line}" for line in lines).encode()
+        data = data[-self._max_bytes :]  # If the lines do not fit into one file, keep the newest.
         with suppress(FileNotFoundError):
-            if self._current.stat().st_size + len(data) > self._max_bytes:
-                self._current.replace(self._previous)
-        descriptor = os.open(self._current, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+            if self._current_file.stat().st_size + len(data) > self._max_bytes:
+                self._current_file.replace(self._previous_file)
+        descriptor = os.open(self._current_file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         with os.fdopen(descriptor, "ab") as file:
             file.write(data)
 

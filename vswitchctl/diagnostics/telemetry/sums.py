@@ -22,6 +22,9 @@ from vswitchctl.model.state.counters import BridgeCounts
 
 _Labels = tuple[str, ...]
 
+_Series = tuple[str, _Labels]
+"""A time series is identified by the name of its metric and the values of its labels."""
+
 _TENANT_TRAFFIC_FAMILIES = (
     metric_families.TENANT_RX_PACKETS,
     metric_families.TENANT_TX_PACKETS,
@@ -39,8 +42,8 @@ class Sums:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._last: Counts = {}
-        self._sums: dict[tuple[str, _Labels], float] = {}
+        self._last_readings: Counts = {}
+        self._sums: dict[_Series, float] = {}
 
     def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
         """Add the latest traffic to the running totals, and yield the totals as Prometheus metrics.
@@ -62,20 +65,31 @@ class Sums:
             yield metric
 
     def _add(self, names: HostNames, tenants: Tenants, counts: Counts) -> None:
-        zero_counts = {bridge: BridgeCounts() for bridge in counts}
-        previous = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
-        increments: dict[tuple[str, _Labels], float] = defaultdict(float)
-        increase = since({**zero_counts, **previous}, counts)
-        for family, labels, value in _list_increments(names, tenants, increase):
-            increments[family.name, labels] += value
-        self._sums = {series: self._sums.get(series, 0.0) + value for series, value in increments.items()}
-        all_counts = {**self._last, **counts}
-        self._last = {
-            bridge: bridge_counts for bridge, bridge_counts in all_counts.items() if bridge in names.bridges
+        """Add the traffic since the last reading to the totals."""
+        # A bridge that is read for the first time starts from zero.
+        baseline = {bridge: BridgeCounts() for bridge in counts}
+        baseline.update(
+            (bridge, reading) for bridge, reading in self._last_readings.items() if bridge in counts
+        )
+        new_traffic = since(baseline, counts)
+        added: dict[_Series, float] = defaultdict(float)
+        for family, labels, value in _list_increments(names, tenants, new_traffic):
+            added[family.name, labels] += value
+        # Every existing tenant and rule is in `added`, even without traffic. All other totals are deleted.
+        self._sums = {series: self._sums.get(series, 0.0) + value for series, value in added.items()}
+        self._remember_readings(names, counts)
+
+    def _remember_readings(self, names: HostNames, counts: Counts) -> None:
+        """Keep the latest reading of each bridge, even if it is an older one, and forget deleted bridges."""
+        latest = {**self._last_readings, **counts}
+        self._last_readings = {
+            bridge: reading for bridge, reading in latest.items() if bridge in names.bridges
         }
 
 
 def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
+    """Yield the amount by which each series grows. `counts` holds the traffic since the last reading."""
+    # Begin with a zero for each tenant, so that an idle tenant keeps its series.
     for topology, stored in names.intent.items():
         for tenant in stored.topology.tenants:
             for family in _TENANT_TRAFFIC_FAMILIES:
@@ -85,15 +99,15 @@ def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iter
     for port in by_port(names, tenants, counts):
         if port.tenant and port.summed:
             tenant_labels = (port.owner.topology, port.tenant)
-            counted = port.counts
-            yield metric_families.TENANT_RX_PACKETS, tenant_labels, counted.rx_packets
-            yield metric_families.TENANT_TX_PACKETS, tenant_labels, counted.tx_packets
-            yield metric_families.TENANT_RX_BYTES, tenant_labels, counted.rx_bytes
-            yield metric_families.TENANT_TX_BYTES, tenant_labels, counted.tx_bytes
+            traffic = port.counts
+            yield metric_families.TENANT_RX_PACKETS, tenant_labels, traffic.rx_packets
+            yield metric_families.TENANT_TX_PACKETS, tenant_labels, traffic.tx_packets
+            yield metric_families.TENANT_RX_BYTES, tenant_labels, traffic.rx_bytes
+            yield metric_families.TENANT_TX_BYTES, tenant_labels, traffic.tx_bytes
             yield (
                 metric_families.TENANT_DROPS,
                 (*tenant_labels, "port"),
-                counted.rx_dropped + counted.tx_dropped,
+                traffic.rx_dropped + traffic.tx_dropped,
             )
     for hooks in load_hooks(MetricsHooks).values():
         yield from hooks.count(names.intent, tenants, counts)

@@ -19,7 +19,10 @@ def as_dns_name(text: str | None) -> str:
     """Return the text as a DNS name, or '' if it cannot be one."""
     with suppress(ValueError):
         name = parse_dns_name(text)
-        return "" if "*" in name or name.rpartition(".")[2].isdecimal() else name
+        last_label = name.split(".")[-1]
+        # A wildcard names no single host, and a text that ends in a number is an IPv4 address.
+        if "*" not in name and not last_label.isdecimal():
+            return name
     return ""
 
 
@@ -36,6 +39,7 @@ def look_up_here(loop: LoopHandle, request: LookupRequest) -> LookupView:
         raise UserError(f"'{request.name}' is not a DNS name")
     if namespace is None or stored is None or request.network not in stored.topology.networks:
         raise NotFound(f"network '{request.network}' has no DNS service on host '{loop.host}'")
+    # Prefer the service's IPv4 address.
     server = min(
         service_addresses(stored.topology, request.network), key=lambda service: service.address.version
     )
@@ -49,31 +53,33 @@ def resolve_destination(
     """Return the address that the source gets for a DNS name, or '' if the text is no such name."""
     name = as_dns_name(text)
     network = source.topology.networks.get(source.network)
-    if not name or not source.is_end or network is None or named_nodes(hosts.names.intent, text or ""):
+    if not name or not source.is_end or network is None:
+        return ""
+    if named_nodes(hosts.names.intent, text or ""):  # The name of a node takes precedence.
         return ""
     if network.dhcp is None:
         raise NotFound(
             f"'{text}' is not a node, and network '{source.network}' has no DNS service to resolve it",
             "give an endpoint or an IP address",
         )
-    host = hosts.host_of(source.bridge)
-    code = ""
+    remote_host = hosts.host_of(source.bridge)
+    response_code = ""
     families = [version] if version else [family for family in (4, 6) if source.addresses(family)]
     for family in families:
         request = LookupRequest(
             topology=source.topology.name, network=source.network, name=name, version=family
         )
-        view = hosts.look_up(host, request) if host else look_up_here(loop, request)
+        view = hosts.look_up(remote_host, request) if remote_host else look_up_here(loop, request)
         if view.addresses:
             return view.addresses[0]
-        code = view.code
-    if code == "REFUSED" and network.dhcp.forward == "listed":
+        response_code = view.code
+    if response_code == "REFUSED" and network.dhcp.forward == "listed":
         raise NotFound(
             f"the DNS service of network '{source.network}' refuses {name}, because it has 'forward: listed' "
             "and no rule lists that name",
             f"to allow it, add a rule with 'to: {{dns: {name}}}'",
         )
-    reason = "it has no address" if code in ("", "NOERROR") else f"the reply is {code}"
+    reason = "it has no address" if response_code in ("", "NOERROR") else f"the reply is {response_code}"
     raise NotFound(
         f"'{text}' is not a node, and the DNS service of network '{source.network}' cannot resolve it: "
         f"{reason}",

@@ -7,7 +7,7 @@ floating IP or a routed subnet.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers
@@ -55,29 +55,39 @@ def follow_through_host(
     connection = Packet(arrived[way_out.uplink]).connection if way_out else None
     if way_out is None or way_out.uplink == source.end or connection is None:
         return _beyond_uplinks(view, arrived, source)
-    number, sender, destination, _, port = connection
+    protocol_number, sender, destination, _, port = connection
     address = ip_address(destination)
-    protocol = PROTOCOL_NAMES.get(int(number), "")
+    protocol = PROTOCOL_NAMES.get(int(protocol_number), "")
     is_here = way_out in exits_on(source.stored, host)
-    exit_host = host if is_here else way_out.host or source.stored.home
-    for stored in intent.values():
-        for exit_ in exits_on(stored, exit_host):
-            is_forwarded = is_here and _forwards(exit_, address, protocol, int(port))
-            if not is_forwarded and not any(address in prefix for prefix in exit_.public):
-                continue
-            if stored.topology.name != source.topology.name:
-                return _undecided(
-                    view, "the host passes it to another topology, which the trace does not enter"
-                )
-            transit = next(transit for transit in exit_.transits if transit.subnet.version == address.version)
-            if is_forwarded or not any(ip_address(sender) in prefix for prefix in way_out.public):
-                sender = str(transit.host)
-            destination = str(transit.router) if is_forwarded else destination
-            return _joined(view, trace_inward(exit_.uplink, sender, destination), exit_.router)
+    exit_host = host if is_here else (way_out.host or source.stored.home)
+    # The host sends the packet back in if one of its exits has a port forward or a public prefix for it.
+    for topology_name, way_in in _list_exits(intent, exit_host):
+        is_forwarded = is_here and _forwards(way_in, address, protocol, int(port))
+        if not is_forwarded and not _is_public(way_in, address):
+            continue
+        if topology_name != source.topology.name:
+            return _undecided(view, "the host passes it to another topology, which the trace does not enter")
+        transit = next(transit for transit in way_in.transits if transit.subnet.version == address.version)
+        # The host masquerades a private source. A port forward translates both addresses.
+        is_masqueraded = is_forwarded or not _is_public(way_out, ip_address(sender))
+        inward_sender = str(transit.host) if is_masqueraded else sender
+        inward_destination = str(transit.router) if is_forwarded else destination
+        return _joined(view, trace_inward(way_in.uplink, inward_sender, inward_destination), way_in.router)
     reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
     return _beyond_uplinks(view, arrived, source)
+
+
+def _list_exits(intent: Intent, host: str) -> Iterator[tuple[str, Exit]]:
+    """Yield the exits of all topologies on a host, each with the name of its topology."""
+    for stored in intent.values():
+        for exit_ in exits_on(stored, host):
+            yield stored.topology.name, exit_
+
+
+def _is_public(exit_: Exit, address: AnyAddress) -> bool:
+    return any(address in prefix for prefix in exit_.public)
 
 
 def _beyond_uplinks(view: TraceView, arrived: Mapping[str, dict[str, str]], source: Sender) -> TraceView:
@@ -105,7 +115,9 @@ def _can_return(topology: Topology, address: str, uplink: str) -> bool:
     for interface in topology.endpoints().values():
         if any(ip_interface(text).ip == parsed for text in interface.ip):
             networks.append(interface.network)
-    return any(uplinks_of(topology, name) and uplink not in uplinks_of(topology, name) for name in networks)
+    # The packet can return if one of these networks has uplinks, but not the one through which it left.
+    uplinks_per_network = (uplinks_of(topology, name) for name in networks)
+    return any(uplinks and uplink not in uplinks for uplinks in uplinks_per_network)
 
 
 def _undecided(view: TraceView, reason: str) -> TraceView:
@@ -119,6 +131,7 @@ def _forwards(exit_: Exit, address: AnyAddress, protocol: str, port: int) -> boo
 
 
 def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:
+    """Return a trace as undelivered, with `sentence` as its result and as the text of its last stage."""
     stages = view.forth.stages
     last = stages[-1].model_copy(update={"text": sentence, "stops": verdict == "dropped"})
     update = {"verdict": verdict, "sentence": sentence, "stages": (*stages[:-1], last), "decided": None}
@@ -130,6 +143,7 @@ def _joined(outward: TraceView, inward: TraceView, router: str) -> TraceView:
     """Return one trace for the way to the host and the way back. The reply is traced as far as the host."""
     first = outward.forth
     second = inward.forth
+    # Stages and decisions refer to hops by index, so those of the second trace are shifted.
     offset = len(first.hops)
     stages = [
         stage.model_copy(update={"hops": tuple(offset + hop for hop in stage.hops)})

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
@@ -98,7 +99,7 @@ class LiveService:
         names = self._flows.names()
         selection = LiveFilter(names, query)
         previous_dump = PreviousDump(self._ports())
-        self._read(names, selection, previous_dump)
+        self._read(names, selection, previous_dump)  # Record the initial counters.
         return self._poll(query, selection, previous_dump)
 
     def recent(self) -> tuple[list[DroppedPacket], int]:
@@ -108,8 +109,10 @@ class LiveService:
         """
         names = self._flows.names()
         selection = LiveFilter(names, LiveQuery())
+        # Compared with an empty dump, all packets in the cache count as new.
         empty_dump = PreviousDump(self._ports(), {spec.datapath_type: {} for spec in names.bridges.values()})
-        return self._explain_drops(names, selection, empty_dump, self._read(names, selection, empty_dump))
+        dropping_flows = self._read(names, selection, empty_dump)
+        return self._explain_drops(names, selection, empty_dump, dropping_flows)
 
     def _poll(
         self, query: LiveQuery, selection: LiveFilter, previous_dump: PreviousDump
@@ -181,6 +184,7 @@ class LiveService:
         previous_dump: PreviousDump,
         dropping_flows: list[DroppingFlow],
     ) -> tuple[list[DroppedPacket], int]:
+        """Return the explained drops, and the number of flows that MAX_TRACES has left out."""
         judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
         left_out = 0
@@ -229,17 +233,29 @@ class LiveService:
             return None
         walk = _build_walk(names, traced, dropping, sender)
         last = walk.ends[0]
-        decision = judge.judge(walk, Packet(fields), sender, "", Destination(frozenset(), anything=True))
-        hop = judge.hop(walk.steps[last if decision.decided is None else decision.decided])
-        zone_owner = names.guarded(hop.bridge, walk.zone) if decision.verdict != "dropped" else None
+        decision = judge.judge(
+            walk, Packet(fields), sender, to="", goal=Destination(frozenset(), anything=True)
+        )
+        deciding_step = last if decision.decided is None else decision.decided
+        hop = judge.hop(walk.steps[deciding_step])
+        interface = "" if decision.verdict == "dropped" else _interface_of_zone(names, hop.bridge, walk.zone)
         return DroppedPacket(
-            time=datetime.now(UTC), packet=flow_text(fields), entered=sender.end,
-            topology=sender.topology.name, tenant=sender.tenant, bridge=hop.bridge, table=hop.table,
-            verdict=decision.verdict, sentence=decision.sentence, entity=hop.entity, rule=hop.rule,
-            source=hop.source, packets=dropping.total,
-            interface=Section.INTERFACES.name_of(zone_owner[0].entity) if zone_owner else "",
+            time=datetime.now(UTC),
+            packet=flow_text(fields),
+            entered=sender.end,
+            topology=sender.topology.name,
+            tenant=sender.tenant,
+            bridge=hop.bridge,
+            table=hop.table,
+            verdict=decision.verdict,
+            sentence=decision.sentence,
+            entity=hop.entity,
+            rule=hop.rule,
+            source=hop.source,
+            packets=dropping.total,
+            interface=interface,
             packets_per_second=round(dropping.packets / dropping.seconds, 2),
-        )  # fmt: skip
+        )
 
     def _trace_flow(self, dropping: DroppingFlow) -> Traced | None:
         key = _IPV6_TUPLE_PORTS.sub(r"\1tp_src=\2,tp_dst=", dropping.flow.key)
@@ -251,6 +267,15 @@ class LiveService:
         return traced if traced.steps else None
 
 
+def _interface_of_zone(names: HostNames, bridge: str, zone: int) -> str:
+    """Return the name of the interface that uses a conntrack zone, or '' if there is none."""
+    guarded = names.guarded(bridge, zone)
+    if not guarded:
+        return ""
+    owner = guarded[0]
+    return Section.INTERFACES.name_of(owner.entity)
+
+
 def is_flood_without_receivers(traced: Traced, port: int) -> bool:
     """Check whether a broadcast or multicast frame was dropped because it had no receivers."""
     target = headers(traced.flow).get("dl_dst", "")
@@ -260,7 +285,8 @@ def is_flood_without_receivers(traced: Traced, port: int) -> bool:
     output_ports: set[int] = set()
     for actions in floods:
         output_ports.update(int(number, 0) for number in _FLOOD_PORT.findall(",".join(actions)))
-    is_multicast = bool(int(target[:2] or "0", 16) & 1)
+    first_octet = int(target[:2] or "0", 16)
+    is_multicast = bool(first_octet & 1)
     return is_multicast and output_ports <= {port}
 
 
@@ -315,7 +341,8 @@ def _build_walk(names: HostNames, traced: Traced, dropping: DroppingFlow, sender
     last = len(steps) - 1
     mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
     # The path has no branches, so the parent of each step is the step before it.
-    return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)
+    parents = list(range(-1, last))
+    return Walk(steps, parents, ends=[last], zone=zone, mirror_ports=mirror_ports)
 
 
 def _parse_zone(flow: str) -> int:
@@ -339,15 +366,22 @@ class DroppingFlow:
     total: int
 
 
+class _FlowCounts(NamedTuple):
+    """The last value of a flow's packet counter, and the flow's drops since monitoring began."""
+
+    counter: int
+    total: int
+
+
 @dataclass
 class PreviousDump:
     """The packet counters from the last dump of the datapath flows, saved to detect new drops.
 
-    For each flow, `counts` stores the last counter value and the total drops since monitoring began.
+    `counts` is keyed by datapath type and flow ID, and `at` holds the time of each datapath's last dump.
     """
 
     ports: Ports
-    counts: dict[str, dict[str, tuple[int, int]]] = field(default_factory=dict)
+    counts: dict[str, dict[str, _FlowCounts]] = field(default_factory=dict)
     at: dict[str, float] = field(default_factory=dict)
 
     def new(self, kind: str, flows: Iterator[Megaflow], now: float) -> list[DroppingFlow]:
@@ -357,19 +391,25 @@ class PreviousDump:
         """
         previous = self.counts.get(kind)
         seconds = now - self.at.get(kind, now)
-        counts: dict[str, tuple[int, int]] = {}
+        counts: dict[str, _FlowCounts] = {}
         grown_flows = []
         for flow in flows:
-            counter, total = (previous or {}).get(flow.ufid, (-1, 0))
-            # Add 1 for a new datapath flow, because its counter does not include its first packet.
-            # Treat a flow as new if its counter has decreased, because the flow was recreated.
-            new_packets = flow.packets - counter if flow.packets >= counter else flow.packets + 1
             if previous is None:
-                new_packets = 0
-            counts[flow.ufid] = flow.packets, total + new_packets
+                counts[flow.ufid] = _FlowCounts(flow.packets, total=0)
+                continue
+            old = previous.get(flow.ufid)
+            # A flow whose counter has decreased was recreated, and so is new.
+            if old is None or flow.packets < old.counter:
+                new_packets = flow.packets + 1  # The counter does not include a flow's first packet.
+            else:
+                new_packets = flow.packets - old.counter
+            total = new_packets if old is None else old.total + new_packets
+            counts[flow.ufid] = _FlowCounts(flow.packets, total)
             if new_packets:
                 grown_flows.append(
-                    DroppingFlow(kind, flow, new_packets, max(seconds, POLL_INTERVAL), total + new_packets)
+                    DroppingFlow(
+                        kind, flow, packets=new_packets, seconds=max(seconds, POLL_INTERVAL), total=total
+                    )
                 )
         self.counts[kind] = counts
         self.at[kind] = now

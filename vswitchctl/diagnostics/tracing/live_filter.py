@@ -38,12 +38,13 @@ class LiveFilter:
             raise UserError(
                 "in_port requires a bridge as the source", "specify the bridge as the FROM argument"
             )
-        self._known: KnownFields = known_fields([fields])
+        self._wanted_fields: KnownFields = known_fields([fields])
         self._source = _sender_on_any_host(names, query.source, port) if query.source else None
-        self._address = address_of(query.to)
-        self._to = None
-        if query.to and not self._address:
-            self._to = endpoint_on_other_host(names, query.to) or find_sender(names, query.to)
+        self._to_address = address_of(query.to)
+        self._to_endpoint = None
+        if query.to and not self._to_address:
+            self._to_endpoint = endpoint_on_other_host(names, query.to) or find_sender(names, query.to)
+        # A source on another host has no bridge here, and so no ingress port.
         self._can_filter_by_port = (
             self._source is not None
             and self._source.bridge != ""
@@ -78,7 +79,7 @@ class LiveFilter:
 
     def _exact_value(self, field: f.Field) -> int | None:
         """Return the exact value that the query requires for a field, or None if there is no such value."""
-        parts = self._known.get(field.header & FIELD_ID_BITS, ())
+        parts = self._wanted_fields.get(field.header & FIELD_ID_BITS, ())
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
     def _address_matches(self) -> list[str]:
@@ -101,18 +102,22 @@ class LiveFilter:
 
         `entered` identifies the port on which the packet arrived.
         """
-        if self._known and not compatible(headers_to_known_fields(packet), self._known):
+        if self._wanted_fields and not compatible(headers_to_known_fields(packet), self._wanted_fields):
             return False
         if self._source is not None and not _is_from(self._source, packet, entered):
             return False
+        return self._may_be_to_destination(packet)
+
+    def _may_be_to_destination(self, packet: Headers) -> bool:
+        """Compare the packet with the query's destination, by IP address or else by MAC address."""
         destination_field = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
-        if self._address:
-            return not destination_field or _may_have_value(packet, destination_field, self._address)
-        if self._to is not None:
-            addresses = [*self._to.addresses(4), *self._to.addresses(6)]
+        if self._to_address:
+            return not destination_field or _may_have_value(packet, destination_field, self._to_address)
+        if self._to_endpoint is not None:
+            addresses = [*self._to_endpoint.addresses(4), *self._to_endpoint.addresses(6)]
             if destination_field and addresses:
                 return any(_may_have_value(packet, destination_field, address) for address in addresses)
-            return _may_have_value(packet, "dl_dst", self._to.mac)
+            return _may_have_value(packet, "dl_dst", self._to_endpoint.mac)
         return True
 
 
@@ -137,7 +142,7 @@ def _may_have_value(packet: Headers, name: str, value: str) -> bool:
     """Check whether a packet's header field matches `value`. Unknown bits count as matching."""
     if name not in packet:
         return True
-    if (":" in value) != (":" in packet[name]):
+    if (":" in value) != (":" in packet[name]):  # One is an IPv4 address, and the other is not.
         return False
     return compatible(headers_to_known_fields({name: packet[name]}), headers_to_known_fields({name: value}))
 
@@ -150,13 +155,15 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     """
     has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
-        return has_its_mac or not source.via
+        has_port_to_itself = not source.via
+        return has_port_to_itself or has_its_mac
+    # On any other port, only an endpoint can be recognised, and only on a shared port of its topology.
     if not source.is_end or entered.is_end or entered.topology.name != source.topology.name:
         return False
     addresses = [*source.addresses(4), *source.addresses(6)]
-    names = [name for name in ("nw_src", "ipv6_src") if name in packet]
+    source_fields = [name for name in ("nw_src", "ipv6_src") if name in packet]
     return has_its_mac or any(
-        _may_have_value(packet, name, address) for name in names for address in addresses
+        _may_have_value(packet, name, address) for name in source_fields for address in addresses
     )
 
 
@@ -169,9 +176,9 @@ def _keeps_in_port(names: HostNames, source: Sender) -> bool:
     topology = source.topology
     for owner, link in names.links.items():
         if owner.topology == topology.name and _joins_nodes(topology, link):
-            kinds = {spec.type for spec in names.ports.values() if spec.owner == owner}
+            port_types = {spec.type for spec in names.ports.values() if spec.owner == owner}
             joins_bridges = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
-            if joins_bridges and kinds != {"patch"} and not _is_leaf(topology, link):
+            if joins_bridges and port_types != {"patch"} and not _is_leaf(topology, link):
                 return False
     return True
 
@@ -186,12 +193,12 @@ def _is_leaf(topology: Topology, link: Link) -> bool:
 
     A packet that is sent over this link never returns to Open vSwitch.
     """
-    linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
-    if len(linux) != 1:
+    linux_bridges = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
+    if len(linux_bridges) != 1:
         return False
     bridge_links = [
         other_link
         for other_link in topology.links
-        if linux[0] in other_link.ends and _joins_nodes(topology, other_link)
+        if linux_bridges[0] in other_link.ends and _joins_nodes(topology, other_link)
     ]
     return len(bridge_links) == 1

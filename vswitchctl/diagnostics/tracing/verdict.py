@@ -81,22 +81,14 @@ class Judge(FlowOrigins):
         reached_ends = walk.reached.keys()
         other_ends = reached_ends - {source.end, source.via}
         reached = other_ends if goal.anything else (reached_ends & goal.wanted)
+        # On a bridge with a user's controller, the trace cannot tell what happens next.
         handed_over = reached_ends & self.names.controlled
         if handed_over and reached <= handed_over:
             bridge = min(handed_over)
             sentence = f"the packet reaches bridge {bridge}, whose controller decides where it goes"
             return Decision("unknown", sentence, walk.reached[bridge])
         if reached:
-            target = _format_endpoints(reached) if goal.anything or goal.floating else to
-            sentence = f"{describe_endpoint(source.end)} reaches {target}"
-            if goal.floating and walk.unresolved:
-                sentence = f"{source.end} can reach {' or '.join(sorted(reached))}"
-            elif goal.floating:
-                sentence = (
-                    f"the packet from {describe_endpoint(source.end)} reaches "
-                    f"endpoint {target}, and that endpoint "
-                    f"currently has virtual IP {goal.floating}"
-                )
+            sentence = _describe_delivery(walk, source, reached, to, goal)
             return self._allowed(walk, walk.reached[min(reached)], sentence)
         if walk.unfollowed:
             sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
@@ -141,22 +133,25 @@ class Judge(FlowOrigins):
 
         If both a fault and a flow would drop the packet, report whichever comes first on the path.
         """
-        lost = {}
+        losses_by_end = {}
         for end in walk.reached:
             end_loss = losses.before_end(end)
             if end_loss is not None:
-                lost[end] = end_loss
-        arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
-        decision = self.judge(arrived, packet, source, to, goal)
-        if decision.verdict in ("delivered", "answered"):
-            return decision
-        by_flows = self.judge(walk, packet, source, to, goal)
-        if by_flows.verdict in ("delivered", "answered"):
-            wanted_but_lost = lost.keys() & goal.wanted
-            loss: Loss | None = lost[min(wanted_but_lost or lost)]
+                losses_by_end[end] = end_loss
+        still_reached = {end: step for end, step in walk.reached.items() if end not in losses_by_end}
+        with_faults = self.judge(replace(walk, reached=still_reached), packet, source, to, goal)
+        if with_faults.verdict in ("delivered", "answered"):
+            return with_faults
+        without_faults = self.judge(walk, packet, source, to, goal)
+        loss: Loss | None
+        if without_faults.verdict in ("delivered", "answered"):
+            # Only a fault stops the packet. Prefer to report one on the way to the destination.
+            wanted_but_lost = losses_by_end.keys() & goal.wanted
+            loss = losses_by_end[min(wanted_but_lost or losses_by_end)]
         else:
-            loss = losses.before_step(-1 if by_flows.decided is None else by_flows.decided)
-        return by_flows if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
+            # The flows stop the packet too, but a fault may come before the deciding step.
+            loss = losses.before_step(-1 if without_faults.decided is None else without_faults.decided)
+        return without_faults if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
 
     def _allowed(self, walk: Walk, step: int, sentence: str) -> Decision:
         """Return the verdict "delivered", with a text that explains the delivery.
@@ -241,6 +236,20 @@ def describe_unfollowed(walk: Walk) -> str:
     )
 
 
+def _describe_delivery(walk: Walk, source: Sender, reached: Set[str], to: str, goal: Destination) -> str:
+    """Say which receivers a delivered packet reaches."""
+    if goal.floating and walk.unresolved:  # The gateway does not know yet which endpoint has the virtual IP.
+        return f"{source.end} can reach {' or '.join(sorted(reached))}"
+    if goal.floating:
+        return (
+            f"the packet from {describe_endpoint(source.end)} reaches "
+            f"endpoint {_format_endpoints(reached)}, and that endpoint "
+            f"currently has virtual IP {goal.floating}"
+        )
+    target = _format_endpoints(reached) if goal.anything else to
+    return f"{describe_endpoint(source.end)} reaches {target}"
+
+
 def _mirror_sentence(port: str, bridge: str) -> str:
     return (
         f"the packet is dropped because port {port} of bridge {bridge} is the output port of a mirror. Open "
@@ -268,9 +277,9 @@ def _format_endpoints(ends: Set[str]) -> str:
     return ", ".join(names[:MAX_NAMED_ENDPOINTS]) + suffix
 
 
-def _rank_drop(step: TraceStep) -> int:
+def _rank_drop(step: TraceStep) -> tuple[bool, int]:
     """Rank a drop, so that a trace with several drops can report the most relevant one.
 
     Drops by an ACL rank highest. Ties go to the drop in the later OpenFlow table.
     """
-    return step.table + (1000 if step.table in POLICY_TABLES else 0)
+    return step.table in POLICY_TABLES, step.table

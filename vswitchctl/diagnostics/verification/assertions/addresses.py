@@ -13,19 +13,20 @@ from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
 
 T = TypeVar("T")
 
-_FIRST: Final = {4: 0, 6: 1 << 128}
+_FIRST_NUMBER: Final = {4: 0, 6: 1 << 128}
+"""The number of the first address of each IP version."""
 
 
 def number_of(version: int, address: int) -> int:
-    return _FIRST[version] + address
+    return _FIRST_NUMBER[version] + address
 
 
 def version_of(number: int) -> int:
-    return 6 if number >= _FIRST[6] else 4
+    return 6 if number >= _FIRST_NUMBER[6] else 4
 
 
 def address_text(number: int) -> str:
-    return str(IPv6Address(number - _FIRST[6]) if version_of(number) == 6 else IPv4Address(number))
+    return str(IPv6Address(number - _FIRST_NUMBER[6]) if version_of(number) == 6 else IPv4Address(number))
 
 
 def range_text(addresses: Ranges) -> str:
@@ -33,7 +34,7 @@ def range_text(addresses: Ranges) -> str:
     if not addresses:
         return ""
     first = address_text(addresses.edges[0])
-    last = address_text(addresses.edges[-1] - 1)
+    last = address_text(addresses.edges[-1] - 1)  # The end of a range is exclusive.
     return first if first == last else f"{first}-{last}"
 
 
@@ -53,7 +54,7 @@ def subnets(texts: Iterable[object]) -> Ranges:
         first = parse_address(text)
         length = split_address(text).prefix_length
         size = 1 if length is None else 1 << (ADDRESS_BITS[version_of(first)] - length)
-        start = first - first % size
+        start = first - (first % size)  # Clear the host bits.
         pairs.append((start, start + size))
     return Ranges.of(pairs)
 
@@ -62,15 +63,17 @@ def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
     """Return the addresses that a routing table sends to each target. A repeated prefix is ignored."""
     by_size = defaultdict[int, dict[Ranges, T]](dict)
     for prefix, target in routes:
-        by_size[prefix.edges[1] - prefix.edges[0]].setdefault(prefix, target)
+        size = prefix.edges[1] - prefix.edges[0]
+        by_size[size].setdefault(prefix, target)
+    # The smallest prefixes are the longest matches, so they take their addresses first.
     taken = NOTHING
-    parts = defaultdict[T, list[Ranges]](list)
+    pieces_by_target = defaultdict[T, list[Ranges]](list)
     for size in sorted(by_size):
         free = EVERY_ADDRESS - taken
         for prefix, target in by_size[size].items():
-            parts[target].append(prefix & free)
+            pieces_by_target[target].append(prefix & free)
         taken |= Ranges.union(by_size[size])
-    return {target: Ranges.union(some) for target, some in parts.items()}
+    return {target: Ranges.union(pieces) for target, pieces in pieces_by_target.items()}
 
 
 VERSIONS: Final = {4: subnets(["0.0.0.0/0"]), 6: subnets(["::/0"])}

@@ -2,6 +2,9 @@
 
 The asserted connections form a box of sources, destinations and services. Each way covers a part of that
 box, and whatever remains uncovered breaks the assertion.
+
+A station is an interface or an uplink, and a party is a group of stations that behave alike. A way is a
+path between two parties.
 """
 
 from __future__ import annotations
@@ -71,15 +74,15 @@ class _Side(NamedTuple):
 
 
 def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
-    sending_stations, outer_senders = _choose(site, assertion.senders)
-    receiving_stations, outer_receivers = _choose(site, assertion.receivers)
+    sending_stations, outer_senders = _select(site, assertion.senders)
+    receiving_stations, outer_receivers = _select(site, assertion.receivers)
     for station in chain(sending_stations, receiving_stations):
         if station.bypasses:
             return bypassed(station)
         if station.controlled_bridge:
             return _up_to_controller(station)
-    senders = list(_sides(site, sending_stations, outer_senders, "out"))
-    receivers = list(_sides(site, receiving_stations, outer_receivers, "in"))
+    senders = list(_group_into_sides(site, sending_stations, outer_senders, "out"))
+    receivers = list(_group_into_sides(site, receiving_stations, outer_receivers, "in"))
     if not senders or not receivers:
         return selects_nothing("to" if senders else "from")
     is_checked = False
@@ -128,28 +131,29 @@ def _networks_with_exit(site: Site, sides: Sequence[_Side]) -> list[str]:
     return list(filter(site.ways.has_exit_host, {party.port.network for party in parties}))
 
 
-def _choose(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
+def _select(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
     """Return the selected endpoints with their selected addresses, and the selected part of the outside."""
     labels, addresses = site.resolve(selector)
     named = []
     for label in labels:
         if label != OUTSIDE:
-            named += _named(site, label)
+            named += _stations_with_label(site, label)
     if addresses == EVERY_ADDRESS:
         named = [station for station in site.stations if _is_endpoint(station)]
-    stations = {
-        one: attachment_of(one, site.attachments).primary if one.addresses else NOTHING for one in named
-    }
+    stations = {}
+    for station in named:
+        stations[station] = attachment_of(station, site.attachments).primary if station.addresses else NOTHING
     if addresses and addresses != EVERY_ADDRESS:
         site.work.spend(len(site.stations) // 8)
         for station in site.stations:
-            own = station.addresses & addresses
-            if own:
-                stations[station] = stations.get(station, NOTHING) | own
+            selected = station.addresses & addresses
+            if selected:
+                stations[station] = stations.get(station, NOTHING) | selected
     is_internet = OUTSIDE in labels or addresses == EVERY_ADDRESS
     outer = internet(site.topology) if is_internet else addresses & undeclared_addresses(site.topology)
     uplinks = list(site.merge(site.uplinks if outer else (), "in"))
-    return stations, _Side(outer, uplinks, is_internet) if uplinks else None
+    outer_side = _Side(outer, uplinks, is_internet) if uplinks else None
+    return stations, outer_side
 
 
 def _is_endpoint(station: Station) -> bool:
@@ -157,24 +161,31 @@ def _is_endpoint(station: Station) -> bool:
     return not station.port.is_uplink and bool(station.addresses or not station.trunk_labels)
 
 
-def _named(site: Site, label: Label) -> list[Station]:
+def _stations_with_label(site: Site, label: Label) -> list[Station]:
     found = [station for station in site.labelled(label) if label in station.labels]
     # The name of a declared VM means that VM, and not another VM that might take the same name.
     declared = [station for station in found if label[0] == "interface" and not station.is_stand_in]
     return declared or list(filter(_is_endpoint, found))
 
 
-def _sides(
+def _group_into_sides(
     site: Site, stations: dict[Station, Ranges], outside: _Side | None, direction: str
 ) -> Iterator[_Side]:
-    back = "in" if direction == "out" else "out"
+    """Yield one side for each group of stations that behave alike, and then the outside."""
+    reply_direction = "in" if direction == "out" else "out"
 
     def distinguish(station: Station) -> Hashable:
-        own = site.policy.filter(station.acls, direction)
-        rules = site.policy.filter(station.acls, back)
-        is_stateful = own.is_stateful and rules.is_stateful  # Conntrack then admits every reply.
-        versions = tuple(bool(stations[station] & some) for some in VERSIONS.values())
-        return attachment_of(station, site.attachments).routes, versions, None if is_stateful else rules
+        """Return what the stations of a group must share: routes, IP versions and the filter for replies."""
+        request_filter = site.policy.filter(station.acls, direction)
+        reply_filter = site.policy.filter(station.acls, reply_direction)
+        # If both filters are stateful, conntrack admits every reply, so the reply filter does not matter.
+        is_stateful = request_filter.is_stateful and reply_filter.is_stateful
+        versions = tuple(bool(stations[station] & of_version) for of_version in VERSIONS.values())
+        return (
+            attachment_of(station, site.attachments).routes,
+            versions,
+            None if is_stateful else reply_filter,
+        )
 
     for party in site.merge(stations, direction, distinguish=distinguish):
         yield _Side(Ranges.union({stations[member] for member in party.members}), [party])
@@ -183,35 +194,38 @@ def _sides(
 
 
 def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
+    """Yield the stations of a side that can use one of the addresses. An uplink can use any."""
     members = (member for party in side.parties for member in party.members)
     is_any = addresses == EVERY_ADDRESS
-    return (one for one in members if is_any or one.port.is_uplink or one.addresses & addresses)
+    return (member for member in members if is_any or member.port.is_uplink or member.addresses & addresses)
 
 
 def _failures(
     site: Site, sender: _Side, receiver: _Side, wanted: Ranges, pair: tuple[Station, Station]
 ) -> Iterator[Outcome]:
+    """Yield an outcome for each part of the asserted connections that no certain way carries."""
     boxes = [
-        Box(sender.addresses & some, receiver.addresses & some, wanted & OF_VERSION[version])
-        for version, some in VERSIONS.items()
+        Box(sender.addresses & of_version, receiver.addresses & of_version, wanted & OF_VERSION[version])
+        for version, of_version in VERSIONS.items()
     ]
-    boxes = [box for box in boxes if all(box)]
+    boxes = [box for box in boxes if all(box)]  # A box is empty if one of its three sets is.
     if not boxes:
         sending, receiving = pair
         cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
         summary = f"{sending.name} cannot reach {receiving.name}"
         yield Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
     if sender.is_internet or receiver.is_internet:
-        boxes = boxes[:1]
+        boxes = boxes[:1]  # For the internet, only the first common IP version is checked.
     for box in boxes:
         working = _arriving(_list_courses(site, sender, receiver, box))
         for sources, targets, services in subtract([box], working, site.work):
-            found = find_pair(_members(sender, sources), _members(receiver, targets))
-            if found:
-                source = choose_address(site.topology, found[0], sources)
-                target = choose_address(site.topology, found[1], targets, source)
-                one = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
-                yield _failure(site, sender, receiver, found, one)
+            failing_pair = find_pair(_members(sender, sources), _members(receiver, targets))
+            if failing_pair:
+                failing_sender, failing_receiver = failing_pair
+                source = choose_address(site.topology, failing_sender, sources)
+                target = choose_address(site.topology, failing_receiver, targets, source)
+                connection = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
+                yield _failure(site, sender, receiver, failing_pair, connection)
 
 
 def _list_courses(
@@ -223,9 +237,8 @@ def _list_courses(
         for way in site.ways.between(sender.terminal, receiver.terminal):
             is_wanted = way.is_relayed if relayed else way.is_certain
             if is_wanted:
-                yield from usable_courses(
-                    sender, receiver, way, translatable if way.seen or way.targets else box
-                )
+                uses_nat = bool(way.seen or way.targets)
+                yield from usable_courses(sender, receiver, way, translatable if uses_nat else box)
 
 
 def _arriving(courses: Iterable[Course]) -> Iterator[Box]:
@@ -252,7 +265,8 @@ def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
 
 
 def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
-    source, target, service = (some.edges[0] for some in box)
+    """Report the single connection in `box` as broken, with the ACL rule that drops it if there is one."""
+    source, target, service = (ranges.edges[0] for ranges in box)
     sending, receiving = pair
     example = Example(sending, receiving, source, target, Packet.of(service))
     cause = Cause(
@@ -261,15 +275,15 @@ def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Sta
     )
     remedy = "connect the two, or change the assertion"
     course = next(_list_courses(site, sender, receiver, box), None)
-    if course is not None:
+    if course is not None:  # A way exists, so describe the packet as it travels on that way.
         way, at_sender, at_receiver = course
         if sending.port.is_uplink:
             sending = at_sender.party.members[0]
         if receiving.port.is_uplink:
             receiving = at_receiver.party.members[0]
         sent = Ranges.one(way.services.edges[0])
-        seen = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
-        arrives_as = (seen, target, example.packet.port) if way.seen or way.targets else None
+        seen_source = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
+        arrives_as = (seen_source, target, example.packet.port) if way.seen or way.targets else None
         destination = way.destinations.edges[0]
         packet = Packet.of(sent.edges[0])
         example = Example(sending, receiving, source, destination, packet, arrives_as, way.is_on_host)

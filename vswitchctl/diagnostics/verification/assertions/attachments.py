@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -27,7 +27,7 @@ from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, Namespace, Topology, Vm
-from vswitchctl.topology.graph.paths import build_network_graph, wires
+from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
 from vswitchctl.topology.queries.routing import default_gateways, networks_of, routed_subnets, router_of
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
@@ -70,53 +70,77 @@ def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachme
 @derived(*GRAPH)
 def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
     """Return the attachments of interfaces, of the VMs that join each network, and of its uplinks."""
+    links = wires(topology)
+    segments = _build_segment_finder(topology, links)
+
+    @cache
+    def routes(network: str, switch: str, table: tuple[_HostRoute, ...]) -> Routes:
+        return _split_by_next_hop(topology, network, table, segments(network, switch))
+
+    # The keys are interface names, network names for joining VMs, and network IDs for uplinks.
+    attachments = {}
+    for station in declared_stations(topology):
+        if not station.bypasses:
+            network = station.port.network
+            primary = _first_of_each_version(sort_virtual_ips_last(topology, station.name))
+            switch = links.attached.get(network, {}).get(station.name, "")
+            station_routes = routes(network, switch, tuple(_host_routes(topology, station)))
+            attachments[station.name] = Attachment(single_addresses(primary), station_routes)
+    joining = JoiningBridges(topology)
+    for network in joining_addresses(topology):
+        bridges = (joining.choose(network, host) for host in topology.hosts or [HOME])
+        segments_by_host = [segments(network, bridge) for bridge in bridges if bridge]
+        attachments[network] = _joining(topology, network, segments_by_host)
+    for network, nodes in uplinks(topology).items():
+        switch_by_end = links.attached.get(network, {})
+        reached = (segments(network, switch_by_end.get(node, node)) for node in nodes)
+        uplink_routes = Routes(
+            on_link=EVERY_ADDRESS, by_gateway=EVERY_ADDRESS, segments=frozenset().union(*reached)
+        )
+        attachments[Section.NETWORKS.id(network)] = Attachment(NOTHING, uplink_routes)
+    return attachments
+
+
+def _build_segment_finder(topology: Topology, links: LinkIndex) -> Callable[[str, str], Segments]:
+    """Return a cached function that finds the segments of a station from its network and its switch."""
     import networkx as nx
 
-    links = wires(topology)
     switches = nx.Graph((a, b) for a, b, _ in links.trunks)
     switches.add_nodes_from(links.switches)
     linux_bridges = switches.subgraph(name for name in switches if only_network(topology.nodes[name]))
 
     @cache
-    def parts(network: str) -> dict[str, int]:
+    def part_by_switch(network: str) -> dict[str, int]:
+        """Number the connected parts of a network."""
         components = sorted(nx.connected_components(build_network_graph(topology, network, links)), key=min)
         return {switch: number for number, component in enumerate(components) for switch in component}
 
     @cache
     def segments(network: str, switch: str) -> Segments:
         router = topology.routers.get(router_of(topology).get(network, ""))
-        bridges = [switch]
+        routing_bridges = [switch]
         if switch in linux_bridges:  # A Linux bridge does not route, but the nearest other bridges do.
             nearest = nx.node_boundary(switches, nx.node_connected_component(linux_bridges, switch))
-            bridges = [name for name in nearest if isinstance(topology.nodes[name], Bridge)]
-        places = [(network, switch)]
-        for name in networks_of(router) if router else ():
-            places += [(name, bridge) for bridge in bridges if name != network]
-        return frozenset((name, parts(name)[at]) for name, at in places if at in parts(name))
+            routing_bridges = [name for name in nearest if isinstance(topology.nodes[name], Bridge)]
+        # A packet enters its own network at the switch, and the router's other networks at those bridges.
+        entries = [(network, switch)]
+        if router:
+            for other_network in networks_of(router):
+                if other_network != network:
+                    entries += [(other_network, bridge) for bridge in routing_bridges]
+        return frozenset(
+            (name, part_by_switch(name)[bridge]) for name, bridge in entries if bridge in part_by_switch(name)
+        )
 
-    @cache
-    def routes(network: str, switch: str, table: tuple[_HostRoute, ...]) -> Routes:
-        return _split_by_next_hop(topology, network, table, segments(network, switch))
+    return segments
 
-    found = {}
-    for station in declared_stations(topology):
-        if not station.bypasses:
-            network = station.port.network
-            first_of_version = {
-                ":" in text: text for text in reversed(sort_virtual_ips_last(topology, station.name))
-            }
-            switch = links.attached.get(network, {}).get(station.name, "")
-            own = routes(network, switch, tuple(_host_routes(topology, station)))
-            found[station.name] = Attachment(single_addresses(first_of_version.values()), own)
-    joining = JoiningBridges(topology)
-    for name in joining_addresses(topology):
-        bridges = filter(None, (joining.choose(name, host) for host in topology.hosts or [HOME]))
-        found[name] = _joining(topology, name, [segments(name, bridge) for bridge in bridges])
-    for name, nodes in uplinks(topology).items():
-        reached = (segments(name, links.attached.get(name, {}).get(node, node)) for node in nodes)
-        own = Routes(EVERY_ADDRESS, EVERY_ADDRESS, frozenset().union(*reached))
-        found[Section.NETWORKS.id(name)] = Attachment(NOTHING, own)
-    return found
+
+def _first_of_each_version(texts: Iterable[str]) -> Iterable[str]:
+    """Return the first IPv4 and the first IPv6 entry in a list of addresses or subnets."""
+    first_by_version: dict[int, str] = {}
+    for text in texts:
+        first_by_version.setdefault(6 if ":" in text else 4, text)
+    return first_by_version.values()
 
 
 def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
@@ -124,14 +148,14 @@ def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
     node = topology.nodes[station.node]
     assert isinstance(node, (Namespace, Vm))  # noqa: S101  # Only these nodes have stations.
     nic = split_end(station.name).interface
-    near = [subnets([text]) for text in node.interfaces[nic].ip]
-    yield from ((subnet, None) for subnet in near)
+    own_subnets = [subnets([text]) for text in node.interfaces[nic].ip]
+    yield from ((subnet, None) for subnet in own_subnets)
     if isinstance(node, Vm):
         network = station.port.network
         routed = routed_subnets(topology.networks[network]) if network in router_of(topology) else {}
         for gateway in routed.values():
             via = parse_address(str(gateway))
-            if any(via in subnet for subnet in near):
+            if any(via in subnet for subnet in own_subnets):
                 yield VERSIONS[gateway.version], via
         return
     for name, to, hop in default_gateways(topology, node):
@@ -140,7 +164,8 @@ def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
     for route in node.routes:
         via = parse_address(route.via)
         # If several interfaces lead to the next hop, the kernel uses the first interface.
-        if next((name for name, other in node.interfaces.items() if via in subnets(other.ip)), "") == nic:
+        leading_to_hop = (name for name, other in node.interfaces.items() if via in subnets(other.ip))
+        if next(leading_to_hop, "") == nic:
             yield subnets([route.to]), via
 
 
@@ -151,22 +176,24 @@ def _split_by_next_hop(
     by_hop = longest_matches(table)
     on_link = by_hop.pop(None, NOTHING)
     by_gateway = NOTHING
-    for via, some in by_hop.items():
-        if via is not None and via not in gateways:  # A next hop itself answers for its own addresses.
-            owners = (one for one in declared_stations(topology) if one.port.network == network)
-            on_link |= some & Ranges.union(one.addresses for one in owners if via in one.addresses)
-        else:
-            by_gateway |= some
-    return Routes(on_link, by_gateway, segments, Ranges.union(by_hop.values()) - by_gateway - on_link)
+    for via, destinations in by_hop.items():
+        if via is None or via in gateways:
+            by_gateway |= destinations
+            continue
+        # The next hop is another station, whose own addresses are as good as on the link.
+        neighbours = (station for station in declared_stations(topology) if station.port.network == network)
+        hop_addresses = Ranges.union(station.addresses for station in neighbours if via in station.addresses)
+        on_link |= destinations & hop_addresses
+    by_others = Ranges.union(by_hop.values()) - by_gateway - on_link
+    return Routes(on_link, by_gateway, segments, by_others)
 
 
 def _joining(topology: Topology, name: str, by_host: list[Segments]) -> Attachment:
     """Return the attachment of a joined VM, which has only the segments that it has on every host."""
     network = topology.networks[name]
     on_link = subnets(network.subnets)
-    first_of_version = {":" in text: text for text in reversed(network.subnets)}
     routed = routed_subnets(network) if name in router_of(topology) else {}
     by_gateway = Ranges.union(VERSIONS[subnet.version] for subnet in routed) - on_link
-    primary = joining_addresses(topology)[name] & subnets(first_of_version.values())
+    primary = joining_addresses(topology)[name] & subnets(_first_of_each_version(network.subnets))
     everywhere = frozenset.intersection(*by_host) if by_host else frozenset()
     return Attachment(primary, Routes(on_link, by_gateway, everywhere))
