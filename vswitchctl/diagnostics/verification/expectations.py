@@ -28,9 +28,10 @@ from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, Traffic, li
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 from vswitchctl.topology.similar_names import suggest_name
 
-_REPLIES: Final = EVERY_SERVICE - Ranges.union(
+_OTHER_PORTS: Final = Ranges.union(
     services(name) - services(name, [SOURCE_PORT]) for name in PROTOCOLS_WITH_PORTS
 )
+_REPLIES: Final = EVERY_SERVICE - _OTHER_PORTS
 """The replies to the test packets, all of which have the same source port."""
 
 
@@ -44,49 +45,70 @@ class Expectations:
         work.lift_limit()
         self.site = Site(topology, work, replies=_REPLIES)
         self.endpoints: Mapping[str, Endpoint] = {one.end: one for one in _list_endpoints(self.site)}
-        self.pair = lru_cache(1)(lambda a, b: Pair(self.endpoints[a], self.endpoints[b]))
+        self.pair = lru_cache(maxsize=1)(self._build_pair)
         self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
+
+    def _build_pair(self, source: str, to: str) -> Pair:
+        return Pair(self.endpoints[source], self.endpoints[to])
 
     @cached_property
     def classes(self) -> tuple[list[Endpoint], ...]:
         """Return the groups of endpoints that have the same verdicts, in the order of the file."""
-        outer = _outer_addresses(self.topology, self.endpoints.values())
-        known = [one.station.addresses | one.link_local for one in self.endpoints.values()]
-        known += (addresses for found in outer.values() for addresses, _ in found)
-        signs = self._sign_addresses(Ranges.union(known))
+        nat_uses = _outer_addresses(self.topology, self.endpoints.values())
+        in_use = [endpoint.station.addresses | endpoint.link_local for endpoint in self.endpoints.values()]
+        for uses in nat_uses.values():
+            in_use += (addresses for addresses, _ in uses)
+        signatures = self._address_signatures(Ranges.union(in_use))
 
-        def sign(addresses: Ranges) -> frozenset[Hashable]:
-            return frozenset(signs[address] for address in addresses.numbers())
+        def signature_of(addresses: Ranges) -> frozenset[Hashable]:
+            return frozenset(signatures[address] for address in addresses.numbers())
 
         members = defaultdict[Hashable, list[Endpoint]](list)
-        for one in self.endpoints.values():
-            own = sign(one.primary), sign(one.station.addresses - one.primary), sign(one.link_local)
-            nat = frozenset((sign(addresses), use) for addresses, use in outer[one.end])
-            members[
-                one.station.port, one.station.acls, one.party.identity, one.party.routes, own, nat
-            ].append(one)
+        for endpoint in self.endpoints.values():
+            station = endpoint.station
+            secondary = station.addresses - endpoint.primary
+            # The verdicts of an endpoint depend on nothing but these values.
+            traits = (
+                station.port,
+                station.acls,
+                endpoint.party.identity,
+                endpoint.party.routes,
+                signature_of(endpoint.primary),
+                signature_of(secondary),
+                signature_of(endpoint.link_local),
+                frozenset((signature_of(addresses), use) for addresses, use in nat_uses[endpoint.end]),
+            )
+            members[traits].append(endpoint)
         return tuple(members.values())
 
-    def _sign_addresses(self, addresses: Ranges) -> Mapping[int, tuple[int, ...]]:
-        """Give the same value to the addresses that all rules and routes treat alike."""
-        sets = {
-            *VERSIONS.values(),
-            *(some for router in router_models(self.topology) for some in router.table.values()),
-        }
-        for routes in {one.party.routes for one in self.endpoints.values()}:
+    def _address_signatures(self, addresses: Ranges) -> Mapping[int, tuple[int, ...]]:
+        """Give the same value to the addresses that all rules and routes treat alike.
+
+        The value lists the numbers of the distinguished sets that contain the address.
+        """
+        signatures = defaultdict[int, tuple[int, ...]](tuple)
+        for number, distinguished in enumerate(self._distinguished_sets(addresses)):
+            for address in (distinguished & addresses).numbers():
+                signatures[address] += (number,)
+        return signatures
+
+    def _distinguished_sets(self, addresses: Ranges) -> set[Ranges]:
+        """Return the sets of addresses that an IP version, a route or a rule tells from the others."""
+        sets = set(VERSIONS.values())
+        for router in router_models(self.topology):
+            sets.update(router.table.values())
+        parties = [endpoint.party for endpoint in self.endpoints.values()]
+        for routes in {party.routes for party in parties}:
             sets.update((routes.on_link, routes.by_gateway, routes.by_others))
-        parties = [one.party for one in self.endpoints.values()]
-        for rules in {party.outbound for party in parties} | {party.inbound for party in parties}:
+        filters = {party.outbound for party in parties} | {party.inbound for party in parties}
+        for rules in filters:
             pieces = sorted(rules.split(Remote(addresses)), key=lambda piece: piece.addresses.size)
             sets.update(piece.addresses for piece in pieces[:-1])  # The others imply the largest piece.
-        signs = defaultdict[int, tuple[int, ...]](tuple)
-        for number, some in enumerate(sets):
-            for address in (some & addresses).numbers():
-                signs[address] += (number,)
-        return signs
+        return sets
 
     @cached_property
     def class_of(self) -> Mapping[str, int]:
+        """Return the index in `classes` of each endpoint's group."""
         return {one.end: number for number, members in enumerate(self.classes) for one in members}
 
     def verdicts(self, source: str, to: str) -> tuple[Verdict, ...]:
@@ -115,9 +137,8 @@ class Expectations:
 
     def by_gateway(self, source: str, to: str, version: int) -> bool:
         """Check whether the source uses its network's gateway as the next hop to the destination."""
-        return bool(
-            self.endpoints[source].party.routes.by_gateway & self.endpoints[to].primary & VERSIONS[version]
-        )
+        via_gateway = self.endpoints[source].party.routes.by_gateway
+        return bool(via_gateway & self.endpoints[to].primary & VERSIONS[version])
 
 
 def _list_endpoints(site: Site) -> Iterator[Endpoint]:
@@ -145,23 +166,26 @@ def _outer_addresses(
 ) -> Mapping[str, list[tuple[Ranges, Hashable]]]:
     """Return the NAT addresses of each endpoint, each with what else the model knows about its use."""
     pools: dict[str, Ranges] = {}
-    entrances = defaultdict[tuple[str, int], list[Entrance]](list)
+    entrances_to = defaultdict[tuple[str, int], list[Entrance]](list)
     for router in router_models(topology):
         pools |= dict.fromkeys(router.networks, router.pool)
         for network, entrance in product(router.networks, router.entrances):
             if entrance.target:
-                entrances[network, entrance.target.edges[0]].append(entrance)
-    found = defaultdict[str, list[tuple[Ranges, Hashable]]](list)
-    for one in endpoints:
-        pool = pools.get(one.network, NOTHING)
-        for address in (one.station.addresses & VERSIONS[4]).numbers():
+                target_address = entrance.target.edges[0]
+                entrances_to[network, target_address].append(entrance)
+    uses = defaultdict[str, list[tuple[Ranges, Hashable]]](list)
+    for endpoint in endpoints:
+        pool = pools.get(endpoint.network, NOTHING)
+        for address in (endpoint.station.addresses & VERSIONS[4]).numbers():
+            is_primary = address in endpoint.primary
             if pool:
-                paired = Range(pool.edges[0], pool.edges[1] - 1).paired_address(address)
-                found[one.end].append((Ranges.one(paired), address in one.primary))
-            for entrance in entrances.get((one.network, address), ()):
-                use = entrance.services, entrance.port, entrance.is_on_host, address in one.primary
-                found[one.end].append((entrance.addresses, use))
-    return found
+                first, stop = pool.edges
+                paired = Range(first, stop - 1).paired_address(address)
+                uses[endpoint.end].append((Ranges.one(paired), is_primary))
+            for entrance in entrances_to.get((endpoint.network, address), ()):
+                use = entrance.services, entrance.port, entrance.is_on_host, is_primary
+                uses[endpoint.end].append((entrance.addresses, use))
+    return uses
 
 
 def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
@@ -184,19 +208,15 @@ def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
     matches = matches or [end for end, endpoint in ends.items() if endpoint.network == text]
     matches = matches or [end for end, endpoint in ends.items() if endpoint.tenant == text]
     if not matches:
-        names = sorted(
-            {
-                word
-                for end, endpoint in ends.items()
-                for word in (end, endpoint.node, endpoint.network, endpoint.tenant)
-            }
-        )
+        names: set[str] = set()
+        for end, endpoint in ends.items():
+            names.update((end, endpoint.node, endpoint.network, endpoint.tenant))
         raise NotFound(
             (
                 f"the name '{text}' matches no endpoints in topology '{implied.topology.name}'. Use the "
                 "name of an endpoint, a node, a network or a tenant"
             ),
-            suggest_name(text, names, "use one of these names:")
+            suggest_name(text, sorted(names), "use one of these names:")
             or "to list the endpoints and their links, run: vswitchctl show links",
         )
     return matches

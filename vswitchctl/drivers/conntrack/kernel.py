@@ -1,7 +1,8 @@
 """Create conntrack entries in the kernel with ctnetlink (linux/netfilter/nfnetlink_conntrack.h).
 
 This module encodes the messages itself for speed. pyroute2 takes 300 microseconds per connection, and a
-migrating VM may have 10,000 connections.
+migrating VM may have 10,000 connections. Connections of one `Shape` have messages of the same layout, so they
+share a template. Each `slot` in it is filled from the column of that name, which has a value per connection.
 """
 
 from __future__ import annotations
@@ -102,8 +103,25 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
         # The kernel expects the labels in little-endian order, whereas a slot is big-endian.
         "labels": [int.from_bytes(connection.labels.to_bytes(16, "little"), "big") for connection in members],
         **tuple_columns("original", [connection.original for connection in members]),
-        **(tuple_columns("reply", [connection.reply for connection in members]) if translated_ends else {}),
     }
+    if translated_ends:
+        columns |= tuple_columns("reply", [connection.reply for connection in members])
+    body = _encode_attributes(shape, zone, translated_ends)
+    layout = Layout([_encode_headers(shape, size(body), create=create), *body], list(columns))
+    return list(layout.many(list(columns.values()), len(members)))
+
+
+def _encode_headers(shape: Shape, body_size: int, *, create: bool) -> bytes:
+    """Encode the structures nlmsghdr and nfgenmsg. The channel fills in the sequence number."""
+    kind = (NFNL_SUBSYS_CTNETLINK << 8) | ct.IPCTNL_MSG_CT_NEW
+    flags = NLM_F_REQUEST | NLM_F_ACK | (NLM_F_CREATE if create else 0)
+    family = socket.AF_INET if shape.version == 4 else socket.AF_INET6
+    nfgenmsg = bytes([family, 0, 0, 0])  # The version and the resource ID are zero.
+    return HEADER.pack(HEADER.size + len(nfgenmsg) + body_size, kind, flags, 0, 0) + nfgenmsg
+
+
+def _encode_attributes(shape: Shape, zone: int, translated_ends: Iterable[str]) -> list[Part]:
+    """Encode an established connection. `translated_ends` has 'src' and 'dst' for the NAT to set up."""
     status = ct.IPS_SEEN_REPLY | ct.IPS_ASSURED | ct.IPS_CONFIRMED
     body = [
         *_nested(CTA["CTA_TUPLE_ORIG"], *_encode_tuple(shape, reply=False)),
@@ -126,12 +144,7 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_REPLY"], flags),
         ]
         body += _nested(CTA["CTA_PROTOINFO"], *_nested(INFO["CTA_PROTOINFO_TCP"], *tcp))
-    kind = (NFNL_SUBSYS_CTNETLINK << 8) | ct.IPCTNL_MSG_CT_NEW
-    request_flags = NLM_F_REQUEST | NLM_F_ACK | (NLM_F_CREATE if create else 0)
-    nfgenmsg = bytes([socket.AF_INET if shape.version == 4 else socket.AF_INET6, 0, 0, 0])
-    head = HEADER.pack(HEADER.size + len(nfgenmsg) + size(body), kind, request_flags, 0, 0)
-    layout = Layout([head + nfgenmsg, *body], list(columns))
-    return list(layout.many(list(columns.values()), len(members)))
+    return body
 
 
 def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
@@ -177,12 +190,10 @@ def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
     protocol = _attribute(PROTO["CTA_PROTO_NUM"], bytes([shape.number]))
     if shape.protocol in ECHO_REQUEST_TYPES:
         kind = "CTA_PROTO_ICMP" if shape.version == 4 else "CTA_PROTO_ICMPV6"
+        echo_types = ECHO_REPLY_TYPES if reply else ECHO_REQUEST_TYPES
         protocol += [
-            *_attribute(PROTO[f"{kind}_ID"], *source_port),
-            *_attribute(
-                PROTO[f"{kind}_TYPE"],
-                bytes([(ECHO_REPLY_TYPES if reply else ECHO_REQUEST_TYPES)[shape.protocol]]),
-            ),
+            *_attribute(PROTO[f"{kind}_ID"], *source_port),  # This column holds the identifier for ICMP.
+            *_attribute(PROTO[f"{kind}_TYPE"], bytes([echo_types[shape.protocol]])),
             *_attribute(PROTO[f"{kind}_CODE"], bytes(1)),
         ]
     else:
@@ -201,7 +212,8 @@ def _attribute(kind: int, *payload: Part) -> list[Part]:
     The header is in host byte order, whereas numbers in the payload are in network byte order.
     """
     length = size(payload)
-    return [ATTRIBUTE.pack(4 + length, kind), *payload, bytes(-length % 4)]
+    padding = bytes(-length % 4)
+    return [ATTRIBUTE.pack(ATTRIBUTE.size + length, kind), *payload, padding]
 
 
 def _nested(kind: int, *attributes: Part) -> list[Part]:

@@ -80,8 +80,8 @@ def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeho
         **tuple_columns("second", second),
     }
     columns |= _checksums(shape, columns)
-    actions, layout = _build_template(shape, zone, tuple(columns))
-    return Packets(actions, list(layout.many(list(columns.values()), len(members))))
+    action_bytes, layout = _build_template(shape, zone, tuple(columns))
+    return Packets(action_bytes, list(layout.many(list(columns.values()), len(members))))
 
 
 @function_cache(maxsize=64)
@@ -130,7 +130,12 @@ def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
         yield set_field(destination_field, Var(f"{name}_destination_port"))
 
 
-_TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
+_SEQUENCE_NUMBER = 1 << 20
+_TCP_DATA_OFFSET = 5 << 4  # The upper four bits count the 32-bit words of the header.
+_TCP_ACK = 0x10
+_TCP_WINDOW = 0xFFFF
+
+_TCP = pack(">IIBBH", _SEQUENCE_NUMBER, _SEQUENCE_NUMBER, _TCP_DATA_OFFSET, _TCP_ACK, _TCP_WINDOW)
 """The TCP header fields that are the same in every dummy packet (RFC 9293 section 3.1).
 
 The fields are the sequence numbers (arbitrary), the header length, the ACK flag and the window size.
@@ -139,6 +144,9 @@ The fields are the sequence numbers (arbitrary), the header length, the ACK flag
 _IPV4_ETHERNET_HEADER = bytes(12) + b"\x08\x00"
 _IPV6_ETHERNET_HEADER = bytes(12) + b"\x86\xdd"
 _HOP_LIMIT = 64
+_IPV4_HEADER_BYTES = 20
+_IPV4_VERSION_AND_LENGTH = 0x45
+_IPV6_FIRST_WORD = 6 << 28  # The version is followed by an empty traffic class and flow label.
 
 # These bytes lie between the ports and the checksum. For UDP, they hold the length.
 _FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
@@ -149,16 +157,7 @@ def _frame(shape: Shape) -> list[Part]:
 
     The IP addresses, ports and checksums are filled in later. Both MAC addresses are zero.
     """
-    source_port, destination_port, checksum = (
-        slot(2, name) for name in ("first_source_port", "first_destination_port", "checksum")
-    )
-    rest = _FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2))
-    if shape.protocol in ECHO_REQUEST_TYPES:
-        type_and_code, identifier = destination_port, source_port
-        body: list[Part] = [*type_and_code, *checksum, *identifier, bytes(2)]
-    else:
-        urgent_pointer = bytes(2) if shape.protocol == "tcp" else b""
-        body = [*source_port, *destination_port, rest, *checksum, urgent_pointer]
+    transport_header = _transport_header(shape)
     address_bytes = 4 if shape.version == 4 else 16
     addresses = [*slot(address_bytes, "first_source"), *slot(address_bytes, "first_destination")]
     if shape.version == 4:
@@ -166,10 +165,28 @@ def _frame(shape: Shape) -> list[Part]:
             _IPV4_ETHERNET_HEADER + _ipv4_header_start(shape),
             *slot(2, "ip_checksum"),
             *addresses,
-            *body,
+            *transport_header,
         ]
-    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), shape.number, _HOP_LIMIT)
-    return [_IPV6_ETHERNET_HEADER + head, *addresses, *body]
+    head = pack(">IHBB", _IPV6_FIRST_WORD, _transport_header_length(shape), shape.number, _HOP_LIMIT)
+    return [_IPV6_ETHERNET_HEADER + head, *addresses, *transport_header]
+
+
+def _transport_header(shape: Shape) -> list[Part]:
+    source_port = slot(2, "first_source_port")
+    destination_port = slot(2, "first_destination_port")
+    checksum = slot(2, "checksum")
+    if shape.protocol in ECHO_REQUEST_TYPES:
+        # For ICMP, the columns of the ports hold these fields instead.
+        identifier = source_port
+        type_and_code = destination_port
+        sequence_number = bytes(2)
+        return [*type_and_code, *checksum, *identifier, sequence_number]
+    urgent_pointer = bytes(2) if shape.protocol == "tcp" else b""
+    return [*source_port, *destination_port, _fixed_fields(shape), *checksum, urgent_pointer]
+
+
+def _fixed_fields(shape: Shape) -> bytes:
+    return _FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2))
 
 
 def _transport_header_length(shape: Shape) -> int:
@@ -178,7 +195,9 @@ def _transport_header_length(shape: Shape) -> int:
 
 def _ipv4_header_start(shape: Shape) -> bytes:
     """Return the part of the IPv4 header that precedes the checksum (RFC 791 section 3.1)."""
-    return pack(">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, _HOP_LIMIT, shape.number)
+    total_length = _IPV4_HEADER_BYTES + _transport_header_length(shape)
+    # The type of service, the identification and the fragment offset are zero.
+    return pack(">BxH4xBB", _IPV4_VERSION_AND_LENGTH, total_length, _HOP_LIMIT, shape.number)
 
 
 def _checksums(shape: Shape, columns: Columns) -> Columns:
@@ -190,20 +209,25 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
     address_sums = [
         sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)
     ]
-    body = int.from_bytes(_FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2)), "big")
-    # Only the checksum of ICMP for IPv4 does not cover a pseudo-header with the addresses.
-    pseudo_header = 0 if shape.protocol == "icmp" else _transport_header_length(shape) + shape.number
-    covered = [0] * len(address_sums) if shape.protocol == "icmp" else address_sums
-    # Negation gives the complement. A result of 0 is sent as 0xFFFF, because 0 means "no checksum" in UDP.
-    sums: Columns = {
-        "checksum": [
-            (-(body + pseudo_header + addresses + source_port + destination_port) % 0xFFFF) or 0xFFFF
-            for addresses, source_port, destination_port in zip(
-                covered, columns["first_source_port"], columns["first_destination_port"], strict=True
-            )
-        ]
-    }
+    sums: Columns = {"checksum": _transport_checksums(shape, columns, address_sums)}
     if shape.version == 4:
         head = int.from_bytes(_ipv4_header_start(shape), "big")
         sums["ip_checksum"] = [-(head + addresses) % 0xFFFF for addresses in address_sums]
     return sums
+
+
+def _transport_checksums(shape: Shape, columns: Columns, address_sums: list[int]) -> list[int]:
+    constant_sum = int.from_bytes(_fixed_fields(shape), "big")
+    if shape.protocol == "icmp":  # Only ICMP for IPv4 has no pseudo-header with the addresses.
+        covered_addresses = [0] * len(address_sums)
+    else:
+        covered_addresses = address_sums
+        constant_sum += _transport_header_length(shape) + shape.number
+    rows = zip(
+        covered_addresses, columns["first_source_port"], columns["first_destination_port"], strict=True
+    )
+    # Negation gives the complement. A result of 0 is sent as 0xFFFF, because 0 means "no checksum" in UDP.
+    return [
+        (-(constant_sum + addresses + source_port + destination_port) % 0xFFFF) or 0xFFFF
+        for addresses, source_port, destination_port in rows
+    ]

@@ -76,12 +76,12 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
     old, previously_skipped = _parse_open_connections(gone)
     new, skipped = _parse_open_connections(lines)
     previous = set(old)
+    # A connection whose mark or state has changed appears in both lists, and has not ended.
     open_keys = {_key(connection) for connection in new} if old else set()
     ended = tuple(connection for connection in old if _key(connection) not in open_keys)
+    changed = tuple(connection for connection in new if connection not in previous)
     skipped.subtract(previously_skipped)
-    return TransferredConnections(
-        tuple(connection for connection in new if connection not in previous), ended, skipped
-    )
+    return TransferredConnections(connections=changed, ended=ended, left=skipped)
 
 
 def fading(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
@@ -156,9 +156,12 @@ def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
     Return None to copy the connection, or a message that says why it is skipped. The message is empty for a
     closed connection.
     """
-    states = frozenset(state.split("/"))
+    states = frozenset(state.split("/"))  # Each side can have its own state, as in 'SYN_SENT/CLOSED'.
     if protocol == "tcp":
         if states <= _CLOSED_STATES:
             return ""
-        return OPENING if states <= _OPENING_STATES and not renewed else None
-    return OPENING if protocol == "sctp" and state != "ESTABLISHED" else None
+        if states <= _OPENING_STATES and not renewed:
+            return OPENING
+    elif protocol == "sctp" and state != "ESTABLISHED":
+        return OPENING
+    return None

@@ -43,7 +43,7 @@ SERVER_PORT = 547
 DHCP6_MESSAGES: Final = (
     *frames.require(bpf.LOAD_HALF, frames.ETHERTYPE, frames.IPV6),
     *frames.require(bpf.LOAD_BYTE, frames.IPV6_NEXT_HEADER, socket.IPPROTO_UDP),
-    *frames.require(bpf.LOAD_WORD, frames.IPV6_PAYLOAD, CLIENT_PORT << 16 | SERVER_PORT),
+    *frames.require(bpf.LOAD_WORD, frames.IPV6_PAYLOAD, (CLIENT_PORT << 16) | SERVER_PORT),
 )
 """These BPF instructions accept only the DHCPv6 messages that clients send to a server."""
 
@@ -64,14 +64,16 @@ class Dhcp6Proxy:
         self._reservations = Reservations(instance.directory)
         self._pending: dict[bytes, tuple[Client, messages.Request, messages.Reserved]] = {}
         self._relay: socket.socket | None = None
-        self._next_warning = self._next_decline_warning = 0.0
+        self._next_warning = 0.0
+        self._next_decline_warning = 0.0
 
     async def run(self) -> None:
         """Forward the clients' DHCPv6 messages to dnsmasq until the task is cancelled."""
         try:
             while True:
                 try:
-                    self._forward(*await self._clients.receive())
+                    mac, frame = await self._clients.receive()
+                    self._forward(mac, frame)
                 except struct.error as error:
                     LOG.debug("dropped a malformed DHCPv6 message in %s: %s", self._instance.namespace, error)
                 except (OSError, UserError) as error:
@@ -83,7 +85,7 @@ class Dhcp6Proxy:
     def _forward(self, mac: bytes, frame: bytes) -> None:
         client = Client(mac, frame[frames.IPV6_SOURCE : frames.IPV6_SOURCE + 16])
         datagram = frame[frames.IPV6_PAYLOAD :]
-        udp_length = int.from_bytes(datagram[4:6])
+        udp_length = int.from_bytes(datagram[4:6])  # The length follows the two ports.
         request = messages.parse_request(datagram[frames.UDP_HEADER : udp_length])
         self._reservations.refresh()
         if request is None or not self._reservations.subnets:
@@ -91,8 +93,13 @@ class Dhcp6Proxy:
         reserved = self._reservations.ipv6_by_subnet(client.mac)
         if request.kind == messages.DECLINE:
             self._warn_of_duplicates(mac, request, reserved)
-        link = reserved[0][0] if reserved else self._reservations.subnets[0].network_address
-        token = os.urandom(8)
+        # dnsmasq chooses the subnet by the link address of the relayed message.
+        if reserved:
+            addresses_in_first_subnet = reserved[0]
+            link = addresses_in_first_subnet[0]
+        else:
+            link = self._reservations.subnets[0].network_address
+        token = os.urandom(8)  # dnsmasq repeats the token, which leads from its reply to the request.
         forwarded = messages.relay_forward(request, client.mac, link, token)
         self._current_relay().sendto(forwarded, (ALL_SERVERS, SERVER_PORT))
         self._pending[token] = client, request, reserved
@@ -103,12 +110,14 @@ class Dhcp6Proxy:
     def _reply(self, relay: socket.socket) -> None:
         try:
             token, offer = messages.parse_relay_reply(relay.recv(MAX_REPLY_BYTES))
-            if token in self._pending:
-                client, request, reserved = self._pending.pop(token)
-                reply = messages.build_reply(request, offer, reserved)
-                if reply:
-                    source = IPv6Address(relay.getsockname()[0]).packed
-                    self._clients.send(client.mac, frames.IPV6, _reply_packet(source, client.address, reply))
+            if token not in self._pending:
+                return
+            client, request, reserved = self._pending.pop(token)
+            reply = messages.build_reply(request, offer, reserved)
+            if reply:
+                relay_address, _, _, _ = relay.getsockname()
+                packet = _reply_packet(IPv6Address(relay_address).packed, client.address, reply)
+                self._clients.send(client.mac, frames.IPV6, packet)
         except (OSError, struct.error) as error:
             self._warn(error)
 
@@ -117,9 +126,12 @@ class Dhcp6Proxy:
 
         The socket is opened again if the daemon has replaced the service's network device.
         """
-        if self._relay and self._relay.getsockname()[3] != interface_index(self._relay.fileno(), DEVICE):
-            self._close_relay()
+        if self._relay:
+            _, _, _, bound_device = self._relay.getsockname()
+            if bound_device != interface_index(self._relay.fileno(), DEVICE):
+                self._close_relay()
         if self._relay is None:
+            # A temporary thread opens the socket, because it stays in the namespace afterwards.
             with ThreadPoolExecutor(1) as thread:
                 self._relay = thread.submit(_open_relay_socket, self._instance.namespace).result()
             asyncio.get_running_loop().add_reader(self._relay, self._reply, self._relay)
@@ -157,8 +169,11 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
     addresses = source + destination
     length = frames.UDP_HEADER + len(message)
     udp = struct.pack("!HHH", SERVER_PORT, CLIENT_PORT, length)
-    udp += checksum(addresses + struct.pack("!HH", length, socket.IPPROTO_UDP) + udp + message)
-    return struct.pack("!IHBB", 6 << 28, length, socket.IPPROTO_UDP, HOP_LIMIT) + addresses + udp + message
+    pseudo_header = addresses + struct.pack("!HH", length, socket.IPPROTO_UDP)
+    udp += checksum(pseudo_header + udp + message)
+    version_word = 6 << 28  # The traffic class and the flow label are zero.
+    ipv6_header = struct.pack("!IHBB", version_word, length, socket.IPPROTO_UDP, HOP_LIMIT) + addresses
+    return ipv6_header + udp + message
 
 
 def _open_relay_socket(namespace: str) -> socket.socket:
@@ -169,6 +184,7 @@ def _open_relay_socket(namespace: str) -> socket.socket:
     (dnsmasq 2.90, src/dhcp6.c, dhcp6_init).
     """
     enter(namespace)
+    # Connecting a UDP socket sends nothing, but makes the kernel choose the source address.
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
         probe.connect((ALL_SERVERS, SERVER_PORT, 0, socket.if_nametoindex(DEVICE)))
         address, _, _, device = probe.getsockname()

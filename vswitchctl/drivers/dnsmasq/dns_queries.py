@@ -38,6 +38,11 @@ WARNING_INTERVAL: Final = 60.0
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 
 _HEADER: Final = struct.Struct("!6H")
+"""The identifier, the flags, and the numbers of questions, answers, authorities and additional records."""
+
+_TYPE_AND_CLASS: Final = struct.Struct("!HH")
+"""The end of a question, which follows its name."""
+
 _RESPONSE = 0x8000
 _OPCODE = 0x7800
 _RECURSION_DESIRED = 0x0100
@@ -65,9 +70,14 @@ See RFC 6891.
 """
 
 
+def _flags(message: bytes) -> int:
+    flags: int = _HEADER.unpack_from(message)[1]
+    return flags
+
+
 def is_request(message: bytes) -> bool:
     """Check whether a DNS message is a request with a complete header."""
-    return len(message) >= _HEADER.size and not _HEADER.unpack_from(message)[1] & _RESPONSE
+    return len(message) >= _HEADER.size and not _flags(message) & _RESPONSE
 
 
 def is_reply_to(query: bytes, message: bytes) -> bool:
@@ -78,15 +88,15 @@ def is_reply_to(query: bytes, message: bytes) -> bool:
 def has_records(reply: bytes) -> bool:
     """Check whether a reply has the requested records, or asks the client to fetch them over TCP."""
     _, flags, _, answers, *_ = _HEADER.unpack_from(reply)
-    return bool(flags & _CODE == NOERROR and (answers or flags & _TRUNCATED))
+    return bool((flags & _CODE) == NOERROR and (answers or flags & _TRUNCATED))
 
 
 def is_authoritative(reply: bytes) -> bool:
-    return bool(_HEADER.unpack_from(reply)[1] & _AUTHORITATIVE)
+    return bool(_flags(reply) & _AUTHORITATIVE)
 
 
 def is_truncated(reply: bytes) -> bool:
-    return bool(_HEADER.unpack_from(reply)[1] & _TRUNCATED)
+    return bool(_flags(reply) & _TRUNCATED)
 
 
 def is_failure(reply: bytes) -> bool:
@@ -95,10 +105,12 @@ def is_failure(reply: bytes) -> bool:
     Every error except NXDOMAIN is a failure. An empty reply is a failure if the server is neither
     authoritative nor recursive.
     """
-    flags: int = _HEADER.unpack_from(reply)[1]
-    if flags & _CODE == NOERROR:
-        return not (has_records(reply) or flags & (_AUTHORITATIVE | _RECURSION_AVAILABLE))
-    return flags & _CODE != NXDOMAIN
+    flags = _flags(reply)
+    code = flags & _CODE
+    if code != NOERROR:
+        return code != NXDOMAIN
+    server_can_answer = flags & (_AUTHORITATIVE | _RECURSION_AVAILABLE)
+    return not has_records(reply) and not server_can_answer
 
 
 def refusal_code(request: bytes) -> int | None:
@@ -109,7 +121,7 @@ def refusal_code(request: bytes) -> int | None:
     question = _first_question(request)
     if questions != 1 or not question:
         return FORMERR
-    query_type, query_class = struct.unpack("!HH", question[-4:])
+    query_type, query_class = _TYPE_AND_CLASS.unpack(question[-_TYPE_AND_CLASS.size :])
     if query_type in _META_TYPES or query_class != _CLASS_IN or len(request) > MAX_QUERY_BYTES:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
@@ -126,15 +138,17 @@ def error_reply(request: bytes, code: int) -> bytes:
     """Build a DNS error reply. It repeats the question, so that dnsmasq can identify the query."""
     identifier, flags, questions, *_ = _HEADER.unpack_from(request)
     question = _first_question(request) if questions else b""
-    flags = _RESPONSE | flags & (_OPCODE | _RECURSION_DESIRED) | _RECURSION_AVAILABLE | code
-    return _HEADER.pack(identifier, flags, bool(question), 0, 0, 0) + question
+    copied_flags = flags & (_OPCODE | _RECURSION_DESIRED)
+    reply_flags = _RESPONSE | _RECURSION_AVAILABLE | copied_flags | code
+    question_count = 1 if question else 0
+    return _HEADER.pack(identifier, reply_flags, question_count, 0, 0, 0) + question
 
 
 def question_name(request: bytes) -> str:
     """Return the name of an acceptable query in lower case, or '' if it is no host name."""
     labels = []
     rest = _first_question(request)
-    while length := rest[0]:
+    while length := rest[0]:  # Each label follows a byte with its length, and a length of 0 ends the name.
         labels.append(rest[1 : 1 + length].lower().decode("latin-1"))
         rest = rest[1 + length :]
     return ".".join(labels) if all(map(LABEL.fullmatch, labels)) else ""
@@ -144,19 +158,25 @@ def names_in_question(request: bytes) -> list[str]:
     """Return the name of an acceptable query. That of an SRV query is followed by the host name in it."""
     name = question_name(request)
     service = _SERVICE_NAME.fullmatch(name)
-    if service and int.from_bytes(_first_question(request)[-4:-2]) == SRV:
-        return [name, service[1]]
-    return [name]
+    if not service:
+        return [name]
+    query_type, _ = _TYPE_AND_CLASS.unpack(_first_question(request)[-_TYPE_AND_CLASS.size :])
+    host_name = service[1]
+    return [name, host_name] if query_type == SRV else [name]
 
 
 def _first_question(request: bytes) -> bytes:
     """Return the name, type and class of the first question, or b"" if the question is malformed."""
     body = request[_HEADER.size :]
-    name_end = 0
-    while name_end < min(len(body), _MAX_NAME_BYTES) and body[name_end] <= _MAX_LABEL_BYTES:
-        if body[name_end] == 0:
-            return body[: name_end + 5] if len(body) >= name_end + 5 else b""
-        name_end += 1 + body[name_end]
+    offset = 0
+    while offset < min(len(body), _MAX_NAME_BYTES):
+        label_length = body[offset]
+        if label_length > _MAX_LABEL_BYTES:
+            return b""
+        offset += 1 + label_length
+        if label_length == 0:  # The empty label ends the name.
+            question_end = offset + _TYPE_AND_CLASS.size
+            return body[:question_end] if question_end <= len(body) else b""
     return b""
 
 

@@ -105,8 +105,9 @@ class Relay(asyncio.DatagramProtocol):
             sockets = thread.submit(_bind_sockets, directory.name).result()
         relay = cls(directory, sockets, limit, find_learner, private_names)
         loop = asyncio.get_running_loop()
-        relay._transport, _ = await loop.create_datagram_endpoint(lambda: relay, sock=sockets[0])
-        relay._server = await asyncio.start_server(relay._serve_connection, sock=sockets[1])
+        udp_socket, tcp_socket = sockets
+        relay._transport, _ = await loop.create_datagram_endpoint(lambda: relay, sock=udp_socket)
+        relay._server = await asyncio.start_server(relay._serve_connection, sock=tcp_socket)
         return relay
 
     @property
@@ -143,16 +144,17 @@ class Relay(asyncio.DatagramProtocol):
         configured = self._resolvers.read_text().split()
         rules = learner.rules if learner else None
         self._cache.follow((rules, configured))
-        # In other networks, dnsmasq has the cache.
-        is_cached = servers is self._udp and rules is not None and bool(rules.patterns)
-        reply = self._cache.find(request) if is_cached else None
+        # The relay caches only in networks whose ACLs list DNS names. Elsewhere, dnsmasq has the cache.
+        has_name_rules = rules is not None and bool(rules.patterns)
+        uses_cache = has_name_rules and servers is self._udp
+        reply = self._cache.find(request) if uses_cache else None
         cost = CACHED_COST if reply else 1.0
         if not self._limit.allows_query(cost):
             self._instance.report_refused_queries()
             return error_reply(request, REFUSED)
         if reply is None:
             reply = await self._resolve(request, configured, servers) or server_failure(request)
-            if is_cached:
+            if uses_cache:
                 self._cache.add(request, reply)
         await self._learn(asked, reply, cost)
         return reply
@@ -163,24 +165,31 @@ class Relay(asyncio.DatagramProtocol):
         for text in configured:
             addresses += host_resolvers() if text == "host" else [text]
         remote = [address for address in addresses if not is_on_this_host(address)]
-        if remote == addresses:
+        if remote == addresses:  # No resolver runs on this host.
             return await servers.configured.resolve(query, addresses)
         if not self._private_names.is_asked_for(query):
             reply = await servers.configured.resolve(query, addresses)
             if reply is None or not self._private_names.are_revealed_by(reply):
                 return reply
+        # The query or its reply concerns a private name of the host, so only other resolvers may answer.
         if "host" in configured:
             remote += [address for address in upstream_resolvers() if not is_on_this_host(address)]
-        return await servers.remote.resolve(query, remote) if remote else error_reply(query, NXDOMAIN)
+        if not remote:
+            return error_reply(query, NXDOMAIN)
+        return await servers.remote.resolve(query, remote)
 
     async def _learn(self, asked: list[str], reply: bytes, cost: float) -> None:
+        """Let the switch allow the addresses in a reply, if an ACL lists one of the names in the query."""
         learner = self._find_learner()
         if learner is None:
             return
-        names = set[str]().union(*map(learner.find_names, asked))
+        names: set[str] = set()
+        for name in asked:
+            names.update(learner.find_names(name))
         if names:
             self._limit.charge(reply, cost)
-            await learner.learn(asked[0], reply, names)
+            question_name = asked[0]
+            await learner.learn(question_name, reply, names)
 
     async def _ask(self, query: bytes, client: Any) -> None:
         reply = await self._answer(query, self._udp)

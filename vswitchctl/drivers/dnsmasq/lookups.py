@@ -1,4 +1,8 @@
-"""Keep the recent DNS answers of a network, in memory and in a journal that outlives the keeper."""
+"""Keep the recent DNS answers of a network, in memory and in a journal that outlives the keeper.
+
+The *keeper* is the process that runs the DNS relays. A *pattern* is a name or a wildcard that an ACL rule
+lists, and its *share* holds the answers that match it.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,8 @@ class Lookups:
         self._shares: dict[str, dict[str, Lookup]] = {pattern: {} for pattern in rules.patterns}
         if rules.is_audited:
             self._shares[UNLISTED] = {}
-        self._limit = max(MIN_PER_NAME, min(MAX_PER_NAME, MAX_PER_NETWORK // max(1, len(self._shares))))
+        equal_share = MAX_PER_NETWORK // max(1, len(self._shares))
+        self._limit = max(MIN_PER_NAME, min(MAX_PER_NAME, equal_share))
         now = time.monotonic()
         for lookup in lookups:
             if lookup.expires > now:
@@ -57,7 +62,7 @@ class Lookups:
             known = share.get(lookup.value)
             if known is not None and lookup.expires < known.expires + REFRESH_SLACK:
                 continue
-            share.pop(lookup.value, None)
+            share.pop(lookup.value, None)  # This moves a renewed answer to the end, behind the older ones.
             share[lookup.value] = lookup
             changed.add((pattern, lookup.value))
             if len(share) > self._limit:
@@ -68,7 +73,9 @@ class Lookups:
     def get(self, key: Key) -> Lookup | None:
         pattern, value = key
         lookup = self._shares.get(pattern, {}).get(value)
-        return lookup if lookup is not None and lookup.expires > time.monotonic() else None
+        if lookup is not None and lookup.expires > time.monotonic():
+            return lookup
+        return None
 
     def aliased_by(self, name: str) -> set[str]:
         """Return the names whose CNAME or SRV records lead to this name. A client may query it directly."""
@@ -94,6 +101,7 @@ class Journal:
 
     def __init__(self, directory: Path, network: str, tenant: str) -> None:
         self._directory = directory
+        # Each slash becomes a comma, as in 'topology,network,tenant,'.
         self._stem = quote(f"{network}/{tenant}", safe="").replace("%2F", ",") + ","
         self._file = directory / f"{self._stem}{_SUFFIX}"
 
@@ -114,6 +122,7 @@ class Journal:
         self._write_whole(self._directory / f"{self._stem}{uuid.uuid4().hex}{_SUFFIX}", lookups)
 
     def take_handed_in(self) -> Iterator[Lookup]:
+        """Yield the answers from `hand_in`, and delete their files. The pattern excludes the main file."""
         for file in self._directory.glob(f"{self._stem}?*{_SUFFIX}"):
             yield from _read(file)
             file.unlink(missing_ok=True)
@@ -132,7 +141,8 @@ def delete_unused_journals(directory: Path, topologies: Collection[str]) -> None
     for file in directory.glob(f"*{_SUFFIX}"):
         with suppress(FileNotFoundError):
             has_expired = time.time() - file.stat().st_mtime > 2 * (MAX_TTL + GRACE_PERIOD)
-            if has_expired or file.name.partition(",")[0] not in topologies:
+            topology, _, _ = file.name.partition(",")
+            if has_expired or topology not in topologies:
                 file.unlink()
 
 
@@ -142,9 +152,15 @@ def _write(file: Path, lookups: Iterable[Lookup], flag: int) -> None:
 
 
 def _read(file: Path) -> list[Lookup]:
-    """Read the complete lines of a file. Each ends with a dot, because a write may have been cut short."""
+    """Read the complete lines of a file, such as 'example.com 192.0.2.1 86400 .'.
+
+    The final dot shows that the write of a line was not cut short.
+    """
     try:
         rows = [line.split() for line in file.read_text().splitlines()]
     except FileNotFoundError:
         return []
-    return [Lookup(row[0], row[1], float(row[2])) for row in rows if len(row) == 4 and row[2].isdecimal()]
+    complete = (row for row in rows if len(row) == 4)
+    return [
+        Lookup(name, value, float(expires)) for name, value, expires, _ in complete if expires.isdecimal()
+    ]

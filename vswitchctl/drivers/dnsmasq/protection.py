@@ -7,7 +7,7 @@ import errno
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyroute2.netlink.rtnl import RTMGRP_IPV4_RULE, RTMGRP_IPV6_RULE, RTMGRP_LINK, RTMGRP_TC
 
@@ -55,6 +55,14 @@ def _protect(channel: Channel) -> None:
             install_request_filter(channel, index)
 
 
+class _Sockets(NamedTuple):
+    """The sockets for netlink notifications, DHCPv4 renewals and, if the kernel has IPv6, DHCPv6."""
+
+    changes: socket.socket
+    renewals: ClientSockets
+    dhcp6: ClientSockets | None
+
+
 class Guard:
     """Runs three background tasks for one dnsmasq instance.
 
@@ -70,13 +78,12 @@ class Guard:
         """
         with ThreadPoolExecutor(1) as thread:
             self._sockets = thread.submit(_open_sockets, instance.namespace).result()
-        changes, renewals, clients = self._sockets
         self._tasks = [
-            asyncio.create_task(_keep_protected(instance, changes, report)),
-            asyncio.create_task(refuse_outdated_renewals(instance, renewals)),
+            asyncio.create_task(_keep_protected(instance, self._sockets.changes, report)),
+            asyncio.create_task(refuse_outdated_renewals(instance, self._sockets.renewals)),
         ]
-        if clients:
-            self._tasks.append(asyncio.create_task(Dhcp6Proxy(instance, clients).run()))
+        if self._sockets.dhcp6:
+            self._tasks.append(asyncio.create_task(Dhcp6Proxy(instance, self._sockets.dhcp6).run()))
 
     async def close(self) -> None:
         """Cancel the background tasks and close the sockets.
@@ -91,14 +98,11 @@ class Guard:
                 open_socket.close()
 
 
-def _open_sockets(namespace: str) -> tuple[socket.socket, ClientSockets, ClientSockets | None]:
-    """Enter a namespace, and open the sockets for netlink notifications, DHCPv4 renewals and DHCPv6.
-
-    The DHCPv6 sockets are None if the kernel lacks IPv6.
-    """
+def _open_sockets(namespace: str) -> _Sockets:
+    """Enter a namespace, and open the sockets there. The calling thread stays in the namespace."""
     enter(namespace)
-    clients = ClientSockets(DHCP6_MESSAGES) if socket.AF_INET6 in ip_families() else None
-    return _open_change_socket(), ClientSockets(RENEWALS), clients
+    dhcp6 = ClientSockets(DHCP6_MESSAGES) if socket.AF_INET6 in ip_families() else None
+    return _Sockets(changes=_open_change_socket(), renewals=ClientSockets(RENEWALS), dhcp6=dhcp6)
 
 
 def _open_change_socket() -> socket.socket:
@@ -123,7 +127,8 @@ async def _keep_protected(instance: Instance, changes: socket.socket, report: Ca
             await asyncio.to_thread(protect, instance.namespace)
         except UserError as error:
             # Ignore a missing namespace, because the daemon recreates it if dnsmasq is still needed.
-            failure = str(error) if (NETNS_DIR / instance.namespace).exists() and instance.wanted else ""
+            if (NETNS_DIR / instance.namespace).exists() and instance.wanted:
+                failure = str(error)
         if failure != last_failure:
             report(failure)
             last_failure = failure
@@ -135,7 +140,7 @@ async def _wait_for_changes(changes: socket.socket) -> None:
     try:
         await asyncio.get_running_loop().sock_recv(changes, 1)
         await asyncio.sleep(REPAIR_DELAY)
-        while True:
+        while True:  # This ends with EAGAIN once the socket is empty.
             changes.recv(1)
     except OSError as error:
         if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # An empty or full socket buffer is harmless.

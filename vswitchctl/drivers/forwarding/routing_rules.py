@@ -35,7 +35,8 @@ FIB_RULE_INVERT = 2
 FR_ACT_TO_TBL = 1
 
 _DROPPING_ACTIONS: Final = {6: "blackhole", 7: "unreachable", 8: "prohibit"}
-_FIRST_BUILT_IN_TABLE: Final = 253
+_BUILT_IN_TABLES: Final = (253, 254, 255)
+"""The routing tables 'default', 'main' and 'local'."""
 
 
 class RoutingRule(NamedTuple):
@@ -55,17 +56,15 @@ class RoutingRule(NamedTuple):
 
     @property
     def has_own_table(self) -> bool:
-        return self.action == FR_ACT_TO_TBL and not 0 <= self.table - _FIRST_BUILT_IN_TABLE <= 2
+        return self.action == FR_ACT_TO_TBL and self.table not in _BUILT_IN_TABLES
 
     def matches(self, destination: Address, sender: Sender) -> bool:
         """Check the addresses, the device and the mark of the rule against a packet without a mark."""
-        is_selected = (
-            (self.source is None or sender.address in self.source)
-            and (self.destination is None or destination in self.destination)
-            and self.device in ("", sender.device)
-            and not self.mark
-        )
-        return is_selected != self.is_inverted
+        source_matches = self.source is None or sender.address in self.source
+        destination_matches = self.destination is None or destination in self.destination
+        device_matches = self.device in ("", sender.device)
+        is_selected = source_matches and destination_matches and device_matches and not self.mark
+        return not is_selected if self.is_inverted else is_selected
 
     def __str__(self) -> str:
         action = _DROPPING_ACTIONS.get(self.action, f"lookup {self.table}")
@@ -103,10 +102,13 @@ def set_own_rules(wanted: Set[Prefix]) -> None:
 
 def _request(kind: int, flags: int, prefix: Prefix) -> bytes:
     family = FAMILIES[prefix.version]
+    # fib_rule_hdr has the layout of rtmsg: the family, the lengths of the destination and the source, the
+    # type of service, the table, two reserved bytes, the action and the flags.
     body = RTMSG.pack(family, prefix.prefixlen, 0, 0, RT_TABLE_MAIN, 0, 0, FR_ACT_TO_TBL, 0)
     body += attribute(FRA_DST, prefix.network_address.packed)
     body += attribute(FRA_PRIORITY, PRIORITY.to_bytes(4, sys.byteorder))
-    return request(kind, flags, body + attribute(FRA_PROTOCOL, bytes([PROTOCOL])))
+    body += attribute(FRA_PROTOCOL, bytes([PROTOCOL]))  # This marks the rule as one of vswitchctl.
+    return request(kind, flags, body)
 
 
 def _read(channel: Channel, version: int) -> Iterator[RoutingRule]:

@@ -35,20 +35,17 @@ def _nft(*arguments: str, script: str = "") -> str:
     except subprocess.TimeoutExpired as error:
         raise ApplyError(f"nft did not finish within {TIMEOUT:.0f} seconds") from error
     if result.returncode:
-        raise ApplyError(f"nft failed: {' '.join(result.stderr.splitlines()[:2])}")
+        first_lines = result.stderr.splitlines()[:2]
+        raise ApplyError(f"nft failed: {' '.join(first_lines)}")
     return result.stdout
 
 
 @cache
 def has_fib() -> bool:
     """Check whether the kernel's nftables can look up routes, as that of every distribution can."""
+    script = f"table inet {NAME} {{ chain fib_test {{ fib saddr type local; }}; }}"
     try:
-        _nft(
-            "--check",
-            "-f",
-            "-",
-            script=f"table inet {NAME} {{ chain fib_test {{ fib saddr type local; }}; }}",
-        )
+        _nft("--check", "-f", "-", script=script)
     except ApplyError:
         return False
     return True
@@ -80,15 +77,15 @@ class Table:
     """Keeps the table loaded. The methods may raise ApplyError and OSError."""
 
     def __init__(self) -> None:
-        self._contents = ""
-        self._listing = ""
-        self._generation = b""
+        self._contents = ""  # The script that was last loaded.
+        self._listing = ""  # What nft printed for the table right after that.
+        self._generation = b""  # The version of the kernel's whole ruleset when the table was last intact.
 
     def load(self, contents: str) -> bool:
         """Replace the table in one transaction unless it has these contents, and return whether it did."""
         if contents == self._contents and self.is_intact():
             return False
-        self._contents = ""
+        self._contents = ""  # If a step below fails, the next call loads the table again.
         _nft("-f", "-", script=f"{_DELETE}table inet {NAME} {{\n{contents}\n}}\n")
         generation = read_generation()
         listing = _list_table()
@@ -100,9 +97,12 @@ class Table:
     def is_intact(self) -> bool:
         """Check that no other program has changed the table. This is cheap while no rule changes anywhere."""
         generation = read_generation()
-        if generation != self._generation and table_exists() and _list_table() == self._listing:
-            self._generation = generation
-        return generation == self._generation
+        if generation == self._generation:
+            return True
+        if not table_exists() or _list_table() != self._listing:
+            return False
+        self._generation = generation  # Only other tables have changed.
+        return True
 
 
 def _list_table() -> str:

@@ -59,14 +59,15 @@ def addresses(domain: Any, macs: Set[str], *, agent: bool) -> dict[str, Addresse
 
 def _parse_addresses(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
     for interface in reported.values():
-        # Omit a prefix length of 0, which libvirt reports for addresses from the ARP table.
-        addresses = interface.get("addrs") or ()
-        texts = tuple(
-            f"{address['addr']}/{address['prefix']}" if address["prefix"] else address["addr"]
-            for address in addresses
-        )
+        texts = tuple(map(_format_address, interface.get("addrs") or ()))
         if interface.get("hwaddr") and texts:
             yield interface["hwaddr"].lower(), texts
+
+
+def _format_address(address: Any) -> str:
+    # Omit a prefix length of 0, which libvirt reports for addresses from the ARP table.
+    suffix = f"/{address['prefix']}" if address["prefix"] else ""
+    return f"{address['addr']}{suffix}"
 
 
 def attach(
@@ -83,7 +84,8 @@ def attach(
             "choose another MAC address",
         )
     no_offloads = "csum='off' gso='off' tso4='off' tso6='off' ecn='off' ufo='off'"
-    driver = "" if checksums or not model.startswith("virtio") else f"<driver><host {no_offloads}/></driver>"
+    disables_offloads = model.startswith("virtio") and not checksums
+    driver = f"<driver><host {no_offloads}/></driver>" if disables_offloads else ""
     mtu_element = f"<mtu size='{mtu}'/>" if mtu < DEFAULT_MTU else ""
     nic = (
         f"<interface type='ethernet'><mac address={quoteattr(mac)}/>"
@@ -103,14 +105,18 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
             f"domain '{domain.name}' has no NIC with the MAC address {mac}", _mac_address_hint(domain)
         )
     flags = _affect_flags(domain, config)
-    for flag, xml_flags in (
-        (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
-        (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
-    ):
-        # Detach the NIC in two steps, because a domain's live XML and persistent XML can differ.
-        element = xml.nic_detach_xml(handle.XMLDesc(xml_flags), mac) if flags & flag else ""
-        if element:
-            handle.detachDeviceFlags(element, flag)
+    # Detach the NIC in two steps, because a domain's live XML and persistent XML can differ.
+    if flags & libvirt.VIR_DOMAIN_AFFECT_LIVE:
+        _detach_from(handle, mac, libvirt.VIR_DOMAIN_AFFECT_LIVE, xml_flags=0)
+    if flags & libvirt.VIR_DOMAIN_AFFECT_CONFIG:
+        _detach_from(handle, mac, libvirt.VIR_DOMAIN_AFFECT_CONFIG, xml_flags=libvirt.VIR_DOMAIN_XML_INACTIVE)
+
+
+def _detach_from(handle: Any, mac: str, affect_flag: int, *, xml_flags: int) -> None:
+    """Detach a NIC from either the live or the persistent XML, if that has the NIC."""
+    element = xml.nic_detach_xml(handle.XMLDesc(xml_flags), mac)
+    if element:
+        handle.detachDeviceFlags(element, affect_flag)
 
 
 def _mac_address_hint(domain: Domain) -> str:

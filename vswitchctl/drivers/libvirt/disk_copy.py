@@ -82,8 +82,15 @@ def delete_incomplete_copies(domain: Any, destination: Callable[[], Any], copies
             )
 
 
-def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
-    """Yield (target, path, pool name) for each disk to copy. The pool name is empty for a plain file."""
+class _LocalDisk(NamedTuple):
+    """A disk that only this host has. `pool_name` is empty for a plain file."""
+
+    target: str
+    path: str
+    pool_name: str
+
+
+def _find_local_disks(domain: Any) -> Iterator[_LocalDisk]:
     connection = domain.connect()
     for disk in xml.read(domain.XMLDesc()).findall("./devices/disk"):
         source = disk.find("source")
@@ -96,7 +103,7 @@ def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
             volume = source.attrib["volume"]
             if not Pools(connection).shares(pool, volume):
                 path = connection.storagePoolLookupByName(pool).storageVolLookupByName(volume).path()
-                yield target, path, pool
+                yield _LocalDisk(target, path, pool_name=pool)
         elif disk.get("type") != "file":
             raise UserError(
                 f"cannot copy disk {target}, because vswitchctl cannot tell whether the hosts share a disk "
@@ -106,18 +113,17 @@ def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
         else:
             path = source.get("file")
             if path and not is_shared(path):
-                yield target, path, ""
+                yield _LocalDisk(target, path, pool_name="")
 
 
 def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:
     """Return the destination host's storage pool for a disk, with an up-to-date list of volumes."""
     directory = str(PurePath(path).parent)
     try:
-        pool = (
-            destination.storagePoolLookupByName(name)
-            if name
-            else destination.storagePoolLookupByTargetPath(directory)
-        )
+        if name:
+            pool = destination.storagePoolLookupByName(name)
+        else:
+            pool = destination.storagePoolLookupByTargetPath(directory)
     except libvirt.libvirtError as error:
         raise UserError(
             f"cannot copy disk {target}, because the destination host has no storage pool for "
@@ -131,6 +137,11 @@ def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:
             "storage, and may contain the original disk",
             "omit --copy-disks",
         )
+    _refresh_pool(pool)
+    return pool
+
+
+def _refresh_pool(pool: Any) -> None:
     deadline = time.monotonic() + POOL_TIMEOUT
     while True:
         try:
@@ -140,7 +151,7 @@ def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:
                 raise
             time.sleep(POOL_RETRY_INTERVAL)
         else:
-            return pool
+            return
 
 
 def _check_volume_is_unused(destination: Any, pool: Any, volume: str, own_uuid: str) -> None:

@@ -134,7 +134,9 @@ def _build_domain(
     domain: Any, uri: str, former: Domain | None, listed: Listed | None, *, is_migrating_here: bool
 ) -> Domain:
     state, reason = domain.state()
+    # libvirt reports the same state for a domain that boots and for one that begins to migrate here.
     starting = (state, reason) == _STARTING
+    is_arriving = starting and is_migrating_here
     is_active = state != libvirt.VIR_DOMAIN_SHUTOFF and (state in _ACTIVE or bool(domain.isActive()))
     parts = xml.interfaces(domain.XMLDesc(0))
     return Domain(
@@ -147,9 +149,7 @@ def _build_domain(
         problem=parts.problem,
         agent=parts.agent,
         starting=starting and not is_migrating_here,
-        migration="in"
-        if starting and is_migrating_here
-        else _migration_direction(domain, state, reason, former),
+        migration="in" if is_arriving else _migration_direction(domain, state, reason, former),
         autostart=listed.autostart if listed else bool(domain.autostart()),
     )
 
@@ -158,8 +158,10 @@ def _migration_direction(
     domain: Any, state: int, reason: int, former: Domain | None
 ) -> Literal["", "in", "out"]:
     """Return 'in' or 'out' if the domain is paused for a migration, and '' otherwise."""
+    if (state, reason) in _POST_COPY_STATES:
+        return "out"
     if (state, reason) != _MIGRATING:
-        return "out" if (state, reason) in _POST_COPY_STATES else ""
+        return ""
     if former is not None and (former.runs or former.migration):
         # Infer the migration's direction from the domain's last state, to avoid querying a busy QEMU.
         return former.migration or "out"

@@ -74,9 +74,9 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
                 yield progress
             with closing(MigrationJob(domain, uri, request, running=running).run(disks)) as steps:
                 for progress in steps:
-                    if progress.phase != "done":
+                    if progress.phase != "done":  # The last step is yielded below, with the notes.
                         yield progress
-        except Aborted:
+        except Aborted:  # An abort needs no search for its cause.
             raise
         except UserError:
             _check_name_conflict(destination, uri, name, uuid)
@@ -85,11 +85,11 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
             if progress.phase != "done":
                 delete_incomplete_copies(domain, destination, copies)
         notes = [] if running else undefine(domain, name, belongings)
-        notes += [
-            f"disk {copy.target} was copied, and the outdated original remains on the source host: "
-            f"{copy.source_path}"
-            for copy in copies
-        ]
+        for copy in copies:
+            notes.append(
+                f"disk {copy.target} was copied, and the outdated original remains on the source host: "
+                f"{copy.source_path}"
+            )
         if autostart:
             notes += _enable_autostart(destination, name, uuid)
         yield progress.model_copy(update={"notes": tuple(notes)})
@@ -100,7 +100,9 @@ def _check_ports(uri: str, request: MigrationRequest, *, running: bool) -> str:
     problem = find_libvirt_problem(uri)
     if problem:
         raise problem
-    return check_memory_ports(request.transfer) if running and not request.tunnelled else ""
+    if not running or request.tunnelled:  # Everything then goes through the connection to libvirt.
+        return ""
+    return check_memory_ports(request.transfer)
 
 
 def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: str) -> None:
@@ -133,11 +135,9 @@ def undefine(domain: Any, name: str, belongings: tuple[LocalItem, ...]) -> list[
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
     if any(item.kind == "checkpoints" for item in belongings):
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA
-    notes = (
-        [f"these items were left on this host: {', '.join(item.what for item in belongings)}"]
-        if belongings
-        else []
-    )
+    notes = []
+    if belongings:
+        notes.append(f"these items were left on this host: {', '.join(item.what for item in belongings)}")
     try:
         domain.undefineFlags(flags)
     except libvirt.libvirtError as error:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from vswitchctl.drivers.libvirt.listening import PORTS
@@ -28,9 +28,12 @@ def libvirt_socket(uri: str) -> Socket | None:
     """Return the address to which libvirt connects for a URI. Return None for transports such as SSH."""
     scheme, host, port = _split(uri)
     # A URI with a host and without a transport means TLS: https://libvirt.org/uri.html
-    transport = scheme.partition("+")[2] or "tls"
+    _, _, named_transport = scheme.partition("+")  # A scheme looks like 'qemu+tcp'.
+    transport = named_transport or "tls"
     default_port = next((number for number, name in PORTS if name == transport), None)
-    return (host, port or default_port) if host and default_port else None
+    if not host or not default_port:
+        return None
+    return host, port or default_port
 
 
 def find_libvirt_problem(uri: str) -> UserError | None:
@@ -60,7 +63,7 @@ def check_memory_ports(transfer: str | None) -> str:
     reason = _find_block((host, ports[-1]))
     if not reason:
         return ""
-    if len(ports) > 1:
+    if len(ports) > 1:  # One migration can still work if only the first port is open.
         reason = _find_block((host, ports[0]))
     if not reason:
         return (
@@ -83,7 +86,9 @@ def firewall_remedy(transfer: str | None) -> str:
 def _find_block(address: Socket) -> str:
     """Return why a port is unreachable, or '' if it accepts or refuses the connection."""
     error = probe_port(address, PROBE_TIMEOUT)
-    return "" if error is None or isinstance(error, ConnectionRefusedError) else str(error.strerror or error)
+    if error is None or isinstance(error, ConnectionRefusedError):
+        return ""
+    return str(error.strerror or error)
 
 
 def _memory_ports(transfer: str | None) -> tuple[str, range]:
@@ -106,9 +111,15 @@ def _configured_range() -> range:
     return range(limits["min"], max(limits.values()) + 1)
 
 
-def _split(uri: str) -> tuple[str, str, int | None]:
+class _UriParts(NamedTuple):
+    scheme: str
+    host: str
+    port: int | None
+
+
+def _split(uri: str) -> _UriParts:
     try:
         parts = urlsplit(uri)
-        return parts.scheme, parts.hostname or "", parts.port
+        return _UriParts(parts.scheme, parts.hostname or "", parts.port)
     except ValueError as error:
         raise UserError(f"'{uri}' is not a valid URI: {error}", "correct the URI") from error

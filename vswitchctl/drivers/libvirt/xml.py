@@ -99,22 +99,24 @@ def interfaces(text: str) -> Interfaces:
         mac = _get(node.find("mac"), "address").lower()
         if _MAC.fullmatch(mac):
             nics.append(_parse_interface(node, mac))
+        elif mac:
+            problems.append(f"NIC {number} has the invalid MAC address '{mac}'")
         else:
-            problems.append(
-                f"NIC {number} has no MAC address"
-                if not mac
-                else f"NIC {number} has the invalid MAC address '{mac}'"
-            )
+            problems.append(f"NIC {number} has no MAC address")
     if len(nodes) > MAX_INTERFACES:
         problems.append(
             f"the domain has {len(nodes)} NICs, but vswitchctl reads only the first {MAX_INTERFACES}"
         )
     agent = root.find(f"./devices/channel/target[@name='{AGENT_CHANNEL}']")
-    if len(problems) > _MAX_LISTED_PROBLEMS:
-        problems[_MAX_LISTED_PROBLEMS:] = [
-            f"and {counted(len(problems) - _MAX_LISTED_PROBLEMS, 'more problem')}"
-        ]
-    return Interfaces(tuple(nics), "; ".join(problems), _get(agent, "state") == "connected")
+    return Interfaces(tuple(nics), _summarize(problems), agent=_get(agent, "state") == "connected")
+
+
+def _summarize(problems: list[str]) -> str:
+    listed = problems[:_MAX_LISTED_PROBLEMS]
+    omitted = len(problems) - len(listed)
+    if omitted:
+        listed.append(f"and {counted(omitted, 'more problem')}")
+    return "; ".join(listed)
 
 
 def nic_detach_xml(text: str, mac: str) -> str:
@@ -137,6 +139,8 @@ def _parse_interface(node: ET.Element, mac: str) -> DomainInterface:
     port = node.find("virtualport")
     kind = _get(node, "type")
     model = _get(node.find("model"), "type")
+    parameters = port.find("parameters") if port is not None else None
+    isolated = _get(node.find("port"), "isolated")
     return DomainInterface(
         mac=mac,
         type=_effective_type(kind, source, node),
@@ -146,17 +150,15 @@ def _parse_interface(node: ET.Element, mac: str) -> DomainInterface:
         bridge=_get(source, "bridge"),
         portgroup=_get(source, "portgroup"),
         virtualport=_get(port, "type"),
-        interface_id=_get(port.find("parameters") if port is not None else None, "interfaceid"),
+        interface_id=_get(parameters, "interfaceid"),
         mtu=_parse_number(_get(node.find("mtu"), "size")),
         link_up=_get(node.find("link"), "state") != "down",
         host_checksum=model.startswith("virtio") and _get(node.find("driver/host"), "csum") != "off",
         filter=_get(node.find("filterref"), "filter"),
         # libvirt specifies <bandwidth> in kilobytes per second.
         outbound=8 * _parse_number(_get(node.find("bandwidth/outbound"), "average"), digits=12),
-        port=format_port_settings(
-            _parse_vlans(node.find("vlan")), isolated=_get(node.find("port"), "isolated") == "yes"
-        ),
-        refuses_isolation=_get(node.find("port"), "isolated") == "no",
+        port=format_port_settings(_parse_vlans(node.find("vlan")), isolated=isolated == "yes"),
+        refuses_isolation=isolated == "no",
     )
 
 
@@ -190,6 +192,7 @@ def _effective_type(kind: str, source: ET.Element | None, node: ET.Element) -> s
 
 
 def _parse_number(text: str, digits: int = 6) -> int:
+    """Return a decimal number of at most `digits` digits, or 0 for any other text."""
     return int(text) if text.isdecimal() and text.isascii() and len(text) <= digits else 0
 
 
@@ -216,7 +219,7 @@ def network(text: str) -> Network:
     return Network(
         bridge=_get(root.find("bridge"), "name"),
         # In libvirt's network format, a <forward> element without a mode means NAT.
-        forward="" if forward is None else _get(forward, "mode") or "nat",
+        forward="" if forward is None else (_get(forward, "mode") or "nat"),
         virtualport=_get(root.find("virtualport"), "type"),
         portgroups=tuple(_get(node, "name") for node in root.findall("portgroup")[:MAX_INTERFACES]),
         subnets=tuple(filter(None, map(_parse_subnet, root.findall("ip")[:MAX_INTERFACES]))),

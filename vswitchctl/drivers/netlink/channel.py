@@ -56,6 +56,17 @@ def _open_socket(groups: int, protocol: int) -> socket.socket:
     return sock
 
 
+def _end_of_batch(requests: Sequence[bytes], start: int) -> int:
+    """Return the index after as many requests as fit into one write, but after at least one."""
+    size = 0
+    for index in range(start, len(requests)):
+        length = len(requests[index])
+        if index > start and size + length > MAX_BATCH_BYTES:
+            return index
+        size += (length + 3) & ~3  # Each request is padded to a multiple of 4 bytes.
+    return len(requests)
+
+
 class Channel:
     """A netlink connection to the calling thread's network namespace. The class is not thread-safe.
 
@@ -120,12 +131,7 @@ class Channel:
         replies: list[OSError | None] = []
         start = 0
         while start < len(requests):
-            size = 0
-            stop = start
-            # Take as many requests as fit into one write, but at least one.
-            while stop < len(requests) and (stop == start or size + len(requests[stop]) <= MAX_BATCH_BYTES):
-                size += (len(requests[stop]) + 3) & ~3  # Each request is padded to a multiple of 4 bytes.
-                stop += 1
+            stop = _end_of_batch(requests, start)
             replies += self._run_batch(requests[start:stop])
             start = stop
         return replies
@@ -153,6 +159,7 @@ class Channel:
                 if kind != NLMSG_ERROR:
                     reply = body
                     continue
+                # NLMSG_ERROR ends the exchange. Without an error number, it is the acknowledgement.
                 error = parse_error(flags, body)
                 if error is not None:
                     raise error

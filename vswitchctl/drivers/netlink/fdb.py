@@ -22,9 +22,12 @@ _NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
 
 _NDA: Final = attribute_numbers(ndmsg)
 
-_LIST_ENTRIES: Final = HEADER.pack(
+_ALL_BRIDGES: Final = _NEIGHBOUR.pack(socket.AF_BRIDGE, 0, 0, 0, 0)
+_DUMP_HEADER: Final = HEADER.pack(
     HEADER.size + _NEIGHBOUR.size, rtnl.RTM_GETNEIGH, NLM_F_REQUEST | NLM_F_DUMP, 0, 0
-) + _NEIGHBOUR.pack(socket.AF_BRIDGE, 0, 0, 0, 0)
+)
+_LIST_ENTRIES: Final = _DUMP_HEADER + _ALL_BRIDGES
+"""The request for the FDB entries of all bridges. The channel fills in its sequence number."""
 
 
 def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:

@@ -15,7 +15,7 @@ import socket
 import struct
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyroute2.netlink import NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE, rtnl
 from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_MANAGETEMPADDR, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
@@ -97,23 +97,9 @@ def restore_host_addresses(
     host's addresses. `doomed` holds the devices that the caller wants to delete. Return the devices that are
     now safe to delete.
     """
-    root_devices = work.host.contents[ROOT]
-    deleted_indexes = {
-        place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"
-    }
-    # Deleting a veth interface also deletes its peer.
-    deleted_indexes |= {
-        root_devices.by_index[index].peer
-        for index in deleted_indexes
-        if index in root_devices.by_index and root_devices.by_index[index].peer_nsid is None
-    }
-    deleted_by_name = {
-        root_devices.by_index[index].name: root_devices.by_index[index]
-        for index in deleted_indexes
-        if index in root_devices.by_index
-    }
+    deleted_by_name = _find_deleted_veths(work, doomed)
     retained_indexes = set[int]()
-    devices = list(root_devices.links.values()) if deleted_by_name else []
+    devices = list(work.host.contents[ROOT].links.values()) if deleted_by_name else []
     for device in devices:
         port = deleted_by_name.get(host_port(device.name))
         if port is None or port.owner is None or device.owner is not None:
@@ -128,6 +114,16 @@ def restore_host_addresses(
         for place, change in doomed.items()
         if place.namespace != ROOT or place.link.index not in retained_indexes
     }
+
+
+def _find_deleted_veths(work: Work, doomed: Mapping[LocatedLink, Change | None]) -> dict[str, Link]:
+    """Return the veth interfaces of the root namespace that disappear with the doomed devices, by name."""
+    by_index = work.host.contents[ROOT].by_index
+    indexes = {place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"}
+    # Deleting a veth interface also deletes its peer, which matters here if both are in this namespace.
+    links = [by_index[index] for index in indexes if index in by_index]
+    indexes |= {link.peer for link in links if link.peer_nsid is None}
+    return {by_index[index].name: by_index[index] for index in indexes if index in by_index}
 
 
 def _move(work: Work, change: Change, source: Link, target: Link) -> None:
@@ -209,12 +205,19 @@ def _output_devices(route: dict[int, bytes]) -> Iterator[int]:
         yield index
 
 
-def _hops(multipath: bytes) -> Iterator[tuple[int, int, int]]:
-    """Yield the offset, device index and length of each next hop (struct rtnexthop) of a multipath route."""
+class _NextHop(NamedTuple):
+    """Where a `struct rtnexthop` lies in the attribute RTA_MULTIPATH, and its output device."""
+
+    offset: int
+    ifindex: int
+    length: int
+
+
+def _hops(multipath: bytes) -> Iterator[_NextHop]:
     offset = 0
     while offset + _NEXT_HOP.size <= len(multipath):
         length, index = _NEXT_HOP.unpack_from(multipath, offset)
-        yield offset, index, length
+        yield _NextHop(offset, index, length)
         padded_length = (length + 3) & ~3  # Each next hop starts at a multiple of 4 bytes.
         offset += max(_NEXT_HOP.size, padded_length)
 
@@ -237,25 +240,34 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
         for kind in COPIED_ROUTE_ATTRIBUTES
         if kind in route_attributes
     )
-    multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
-    if family == socket.AF_INET6:
-        # Linux adds and deletes each next hop of an IPv6 route separately (see net/ipv6/route.c).
-        # Copy only the next hops that use the source device.
-        # Skip the next hops that an interrupted earlier attempt already moved to the target device.
-        hops = _hops(bytes(multipath))
-        multipath = bytearray().join(
-            multipath[offset : offset + length] for offset, index, length in hops if index == source.index
-        )
-    for offset, index, _ in list(_hops(bytes(multipath))):
-        if index == source.index:
-            struct.pack_into("=i", multipath, offset + _NEXT_HOP_IFINDEX_OFFSET, target.index)
+    multipath = _copy_hops(route_attributes.get(RTA["RTA_MULTIPATH"], b""), family, source, target)
     if multipath:
-        payload += attribute(RTA["RTA_MULTIPATH"], bytes(multipath))
+        payload += attribute(RTA["RTA_MULTIPATH"], multipath)
     else:
         payload += attribute(RTA["RTA_OIF"], struct.pack("=i", target.index))
-    cache = route_attributes.get(RTA["RTA_CACHEINFO"], b"")
-    (ticks,) = _CACHE_EXPIRY.unpack_from(cache) if len(cache) >= _CACHE_EXPIRY.size else (0,)
-    expires = ticks // TICKS_PER_SECOND
+    expires = _remaining_seconds(route_attributes.get(RTA["RTA_CACHEINFO"], b""))
     if expires > 0:
         payload += attribute(RTA_EXPIRES, struct.pack("=I", expires))
     return ROUTE.pack(family, *other_fields, flags & RTNH_F_ONLINK) + payload
+
+
+def _copy_hops(multipath: bytes, family: int, source: Link, target: Link) -> bytes:
+    """Return the next hops of a multipath route, with the device `target` instead of `source`."""
+    if family == socket.AF_INET6:
+        # Linux adds and deletes each next hop of an IPv6 route separately (see net/ipv6/route.c), so copy
+        # only those of the source device. This also skips those that an interrupted attempt has moved.
+        source_hops = [hop for hop in _hops(multipath) if hop.ifindex == source.index]
+        multipath = b"".join(multipath[hop.offset : hop.offset + hop.length] for hop in source_hops)
+    copy = bytearray(multipath)
+    for hop in _hops(multipath):
+        if hop.ifindex == source.index:
+            struct.pack_into("=i", copy, hop.offset + _NEXT_HOP_IFINDEX_OFFSET, target.index)
+    return bytes(copy)
+
+
+def _remaining_seconds(cache_info: bytes) -> int:
+    """Return the remaining lifetime of a route, or 0 if it has none."""
+    if len(cache_info) < _CACHE_EXPIRY.size:
+        return 0
+    (ticks,) = _CACHE_EXPIRY.unpack_from(cache_info)
+    return int(ticks) // TICKS_PER_SECOND

@@ -121,8 +121,13 @@ def set_filter(index: int, program: bytes) -> bytes:
 
 def set_kind(index: int, kind: IngressFilter) -> bytes:
     """Return the request that adds one of the filters that protect the host, or atomically replaces it."""
-    if not isinstance(kind, Redirect):
-        return set_filter(index, kind.program if isinstance(kind, OwnAddresses) else PROGRAMS[kind])
+    if isinstance(kind, Redirect):
+        return _set_redirect(index, kind)
+    program = kind.program if isinstance(kind, OwnAddresses) else PROGRAMS[kind]
+    return set_filter(index, program)
+
+
+def _set_redirect(index: int, kind: Redirect) -> bytes:
     # The verdict also holds after the target has been deleted, so the frames never reach the host.
     parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, TCA_EGRESS_REDIR, kind.ifindex))
     action = attribute(TCA_ACT_KIND, b"mirred\0") + attribute(TCA_ACT_OPTIONS | NLA_F_NESTED, parameters)
@@ -149,7 +154,9 @@ def read_filters(channel: Channel, index: int) -> IngressFilters:
     filters = [body for body in _dump(channel, index, INGRESS_HOOK) if _handle_of(body) != 0]
     kinds = [_our_kind(body) for body in filters]
     ours = next((kind for kind in kinds if kind is not None), None)
-    return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
+    # In `kinds`, None stands for the filter of another program.
+    is_preceded = ours is not None and kinds[0] is None
+    return IngressFilters(ours, preceded=is_preceded, others=None in kinds)
 
 
 def has_program(channel: Channel, index: int, program: bytes) -> bool:
@@ -206,12 +213,16 @@ def _our_options(body: bytes) -> Mapping[int, bytes]:
     in_first_chain = not any(fields.get(TCA_CHAIN, b""))  # The chain number is missing or 0.
     if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
         return {}
-    return attributes(fields.get(TCA_OPTIONS, b""), 0) if fields.get(TCA_KIND) == b"bpf\0" else {}
+    if fields.get(TCA_KIND) != b"bpf\0":
+        return {}
+    return attributes(fields.get(TCA_OPTIONS, b""), 0)
 
 
 def _our_program(options: Mapping[int, bytes]) -> bytes:
     """Return the BPF program of vswitchctl's direct-action filter, or empty bytes for any other filter."""
-    return options.get(TCA_BPF_OPS, b"") if options.get(TCA_BPF_FLAGS) == _DIRECT_ACTION else b""
+    if options.get(TCA_BPF_FLAGS) != _DIRECT_ACTION:
+        return b""
+    return options.get(TCA_BPF_OPS, b"")
 
 
 def _our_redirect(options: Mapping[int, bytes]) -> Redirect | None:

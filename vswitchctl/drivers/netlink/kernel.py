@@ -175,7 +175,8 @@ def name_namespace(name: str, mark: str) -> None:
 
 def _host_of(mark: str) -> str:
     """Extract the host identifier from the ownership tag of a network namespace."""
-    return mark.rpartition(" ")[2]
+    _, _, host = mark.rpartition(" ")
+    return host
 
 
 def _create_marked_file(path: Path, mark: str) -> None:
@@ -254,7 +255,8 @@ def _ethtool(descriptor: int, device: str, command: int, data: int) -> int:
     """Run an ethtool command with a `struct ethtool_value`, and return the data of the reply."""
     value = (ctypes.c_uint32 * 2)(command, data)
     fcntl.ioctl(descriptor, SIOCETHTOOL, struct.pack("16sP", device.encode(), ctypes.addressof(value)))
-    return int(value[1])
+    reply_data = value[1]  # The kernel has written its reply into the structure.
+    return int(reply_data)
 
 
 def tx_checksum(descriptor: int, device: str) -> bool:
@@ -301,4 +303,5 @@ def interface_index(descriptor: int, device: str) -> int:
     `descriptor` must be a socket in the device's network namespace.
     """
     reply = fcntl.ioctl(descriptor, SIOCGIFINDEX, struct.pack("16si20x", device.encode(), 0))
-    return int(struct.unpack_from("16si", reply)[1])
+    _, index = struct.unpack_from("16si", reply)  # struct ifreq begins with the name and the ifindex.
+    return int(index)

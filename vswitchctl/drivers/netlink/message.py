@@ -302,7 +302,9 @@ def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
     body += attribute(IFA["IFA_LOCAL"], packed) + attribute(IFA["IFA_ADDRESS"], packed)
     if not add:
         return request(rtnl.RTM_DELADDR, 0, body)
-    flags = (IFA_F_NODAD if interface.version == 6 else 0) | (0 if routed else IFA_F_NOPREFIXROUTE)
+    flags = IFA_F_NODAD if interface.version == 6 else 0
+    if not routed:
+        flags |= IFA_F_NOPREFIXROUTE
     if flags:
         body += _u32(IFA["IFA_FLAGS"], flags)
     body += attribute(IFA["IFA_PROTO"], bytes([ROUTE_PROTOCOL]))
@@ -319,8 +321,7 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
     target = ip_network(spec.to)
     family = socket.AF_INET if target.version == 4 else socket.AF_INET6
     scope = RT_SCOPE_UNIVERSE if spec.via else RT_SCOPE_LINK
-    head = (family, target.prefixlen, 0, 0, RT_TABLE_MAIN, ROUTE_PROTOCOL, scope, RTN_UNICAST, 0)
-    body = ROUTE.pack(*head)
+    body = _route_header(family, target.prefixlen, protocol=ROUTE_PROTOCOL, scope=scope)
     if spec.via:
         body += attribute(RTA["RTA_GATEWAY"], ip_address(spec.via).packed)
     if device:
@@ -332,10 +333,14 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
     return request(rtnl.RTM_DELROUTE, 0, body)
 
 
+def _route_header(family: int, prefix_length: int, *, protocol: int, scope: int) -> bytes:
+    """Encode the header of a unicast route in the main table, without a source prefix, a TOS or flags."""
+    return ROUTE.pack(family, prefix_length, 0, 0, RT_TABLE_MAIN, protocol, scope, RTN_UNICAST, 0)
+
+
 def delete_advertised_default_route(device: int) -> bytes:
     """Return the request that deletes an IPv6 default route that a device learned from an advertisement."""
-    protocol = rtnl.rt_proto["ra"]
-    head = ROUTE.pack(socket.AF_INET6, 0, 0, 0, RT_TABLE_MAIN, protocol, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
+    head = _route_header(socket.AF_INET6, 0, protocol=rtnl.rt_proto["ra"], scope=RT_SCOPE_UNIVERSE)
     return request(rtnl.RTM_DELROUTE, 0, head + _u32(RTA["RTA_OIF"], device))
 
 

@@ -130,9 +130,11 @@ class Link:
 
     def __post_init__(self) -> None:
         owner = parse_alias(self.alias) if self.kind in CREATED_KINDS else None
-        mark = self.tap_mark
+        marked = owner
+        if tap_mark := self.tap_mark:
+            marked, _ = tap_mark
         object.__setattr__(self, "owner", owner)
-        object.__setattr__(self, "marked", owner if mark is None else mark[0])
+        object.__setattr__(self, "marked", marked)
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
@@ -296,19 +298,21 @@ def parse_error(flags: int, body: bytes) -> OSError | None:
 
     The error includes the kernel's extended error text, if the message has such a text.
     """
-    number = -struct.unpack_from("=i", body)[0]
+    (negative_errno,) = struct.unpack_from("=i", body)
+    number = -negative_errno
     if number == 0:
         return None
-    explanation = ""
-    if flags & NLM_F_ACK_TLVS:
-        request_length = HEADER.unpack_from(body, 4)[0]
-        # The attributes follow the 4-byte error number and a copy of the request, or only of its header.
-        padded_length = (request_length + 3) & ~3
-        skip = 4 + (HEADER.size if flags & NLM_F_CAPPED else padded_length)
-        explanation = (
-            attributes(body, skip).get(NLMSGERR_ATTR_MSG, b"").rstrip(b"\0").decode(errors="replace")
-        )
+    explanation = _parse_explanation(flags, body) if flags & NLM_F_ACK_TLVS else ""
     return kernel_error(number, explanation)
+
+
+def _parse_explanation(flags: int, body: bytes) -> str:
+    # The attributes follow the 4-byte error number and a copy of the request, or only of its header.
+    request_length, *_ = HEADER.unpack_from(body, 4)
+    padded_length = (request_length + 3) & ~3
+    copy_length = HEADER.size if flags & NLM_F_CAPPED else padded_length
+    text = attributes(body, 4 + copy_length).get(NLMSGERR_ATTR_MSG, b"")
+    return text.rstrip(b"\0").decode(errors="replace")
 
 
 def kernel_error(number: int, explanation: str) -> OSError:

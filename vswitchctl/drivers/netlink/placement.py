@@ -61,10 +61,11 @@ def _place_bridge(host: HostNamespaces, change: Change, placement: Placement) ->
 def _place_pair(
     host: HostNamespaces, change: Change, owned: Mapping[str, list[LocatedLink]], placement: Placement
 ) -> None:
+    """Reuse the veth pair of a change if possible, and doom the other devices that carry its tag."""
     spec: VethSpec = change.desired
     tagged_ends = owned.get(str(change.key), [])
     pair = _find_reusable_pair(host, spec, tagged_ends)
-    if pair is None:
+    if pair is None:  # A new pair is needed, so its two names must become free.
         for end in (spec.a, spec.b):
             occupant = _find_existing_device(host, end)
             if occupant is None or occupant in tagged_ends:
@@ -113,10 +114,11 @@ def describe_creation_error(change: Change, error: OSError) -> str:
     """
     if error.errno != errno.EEXIST:
         return refused(change, error)
+    if change.kind is Kind.LINUX_BRIDGE:
+        return _describe_name_conflict(change.name)
     spec: Any = change.desired
     # The message puts quotes around the name, so a pair of names needs only the inner quotes.
-    name = change.name if change.kind is Kind.LINUX_BRIDGE else f"{spec.a.name}' or '{spec.b.name}"
-    return _describe_name_conflict(name)
+    return _describe_name_conflict(f"{spec.a.name}' or '{spec.b.name}")
 
 
 def _describe_name_conflict(name: str, namespace: str = ROOT) -> str:

@@ -43,8 +43,10 @@ def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
 
 def to_os_error(error: NetlinkError) -> OSError:
     """Convert a pyroute2 NetlinkError to an OSError with the errno and the kernel's explanation."""
-    explanation = error.args[1]
-    return kernel_error(error.code, "" if explanation == os.strerror(error.code) else explanation)
+    explanation = error.args[1]  # The arguments are the errno and a message.
+    if explanation == os.strerror(error.code):  # pyroute2 uses this text if the kernel explained nothing.
+        explanation = ""
+    return kernel_error(error.code, explanation)
 
 
 def encode_request(
@@ -67,17 +69,18 @@ def encode_request(
 
 def nested(**attributes: Any) -> dict[str, Any]:
     """Build a nested netlink attribute for pyroute2 from the keyword arguments."""
-    # Set NLA_F_NESTED explicitly, because pyroute2 omits it and the kernel would misread IFLA_PROTINFO.
-    return {
-        "attrs": [
-            (name, value, NLA_F_NESTED if isinstance(value, dict) and "attrs" in value else 0)
-            for name, value in attributes.items()
-        ]
-    }
+    entries = []
+    for name, value in attributes.items():
+        # Set NLA_F_NESTED explicitly, because pyroute2 omits it and the kernel would misread IFLA_PROTINFO.
+        is_nested = isinstance(value, dict) and "attrs" in value
+        entries.append((name, value, NLA_F_NESTED if is_nested else 0))
+    return {"attrs": entries}
 
 
 def decode_reply(message_class: type[nlmsg], body: bytes) -> Any:
     """Decode the body of a netlink reply with the given pyroute2 message class."""
-    reply = message_class(HEADER.pack(HEADER.size + len(body), 0, 0, 0, 0) + body)
+    # pyroute2 expects a whole message, but needs only the length from its header.
+    header = HEADER.pack(HEADER.size + len(body), 0, 0, 0, 0)
+    reply = message_class(header + body)
     reply.decode()
     return reply

@@ -11,6 +11,7 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from os_ken.ofproto import ofproto_v1_4 as ofp
@@ -41,9 +42,10 @@ MAX_SPLIT_BITS = 8
 The number is limited because ovs-vswitchd scans the whole table for each request.
 """
 
-_SPLIT_BITS = tuple(
-    1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair
-)
+_OBJECT_HASH_BITS = [1 << position for position in range(RULE_BITS, 64)]
+_RULE_NUMBER_BITS = [1 << position for position in range(RULE_BITS)]
+
+_SPLIT_BITS = tuple(chain.from_iterable(zip(_OBJECT_HASH_BITS, _RULE_NUMBER_BITS, strict=False)))
 """The bits of the flow cookie that are used to split a large flow dump into smaller requests.
 
 A cookie has two fields that vary: the hash of an object's name, and a rule number. This tuple alternates
@@ -89,8 +91,11 @@ def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Por
 
     `counts` holds the number of flows in each table.
     """
-    selected = {table: flows for table, flows in counts.items() if table in tables}
-    return [portion for table, flows in sorted(selected.items()) for portion in _split_table(table, flows)]
+    planned: list[Portion] = []
+    for table, flows in sorted(counts.items()):
+        if table in tables:
+            planned += _split_table(table, flows)
+    return planned
 
 
 def _split_table(table: int, flows: int) -> Iterator[Portion]:
@@ -158,7 +163,7 @@ def request_portions(
         channel.rest(pause_end - time.monotonic())
         sent_at = time.monotonic()
         channel.send([request(xid, *portion)])
-        yield from pending_bodies
+        yield from pending_bodies  # The caller parses the rest while the switch works on this request.
         pending_bodies = deque(bodies(channel, xid, timeout))
         replied_at = time.monotonic()
         pause_end = replied_at + min((replied_at - sent_at) * PAUSE_FRACTION, MAX_PAUSE)

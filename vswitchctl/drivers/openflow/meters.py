@@ -95,15 +95,18 @@ def program_meters(
 
     Raises Unreachable if the switch does not reply.
     """
-    ids = [*put, *remove]
-    xids = channel.reserve(len(ids) + 1)
-    messages = [
-        set_meter(xid, meter_id, put[meter_id], exists=meter_id in present)
-        if meter_id in put
-        else delete_meter(xid, meter_id)
-        for xid, meter_id in zip(xids, ids, strict=False)
-    ]
-    channel.send([b"".join(messages), barrier(xids[-1])])
-    errors = (reply for reply in channel.replies(xids[-1], timeout) if reply.kind == MessageType.ERROR)
-    # The messages have consecutive xids in the order of `ids`. The last xid is that of the barrier.
-    return {ids[reply.xid - xids.start]: error_text(reply.data) for reply in errors if reply.xid < xids[-1]}
+    meter_ids = [*put, *remove]
+    *message_xids, barrier_xid = channel.reserve(len(meter_ids) + 1)
+    meter_of_xid = dict(zip(message_xids, meter_ids, strict=True))
+    messages = []
+    for xid, meter_id in meter_of_xid.items():
+        if meter_id in put:
+            messages.append(set_meter(xid, meter_id, put[meter_id], exists=meter_id in present))
+        else:
+            messages.append(delete_meter(xid, meter_id))
+    channel.send([b"".join(messages), barrier(barrier_xid)])
+    errors = {}
+    for reply in channel.replies(barrier_xid, timeout):
+        if reply.kind == MessageType.ERROR and reply.xid in meter_of_xid:
+            errors[meter_of_xid[reply.xid]] = error_text(reply.data)
+    return errors

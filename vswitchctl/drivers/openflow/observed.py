@@ -122,7 +122,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
     To save memory, pass the flows that were just installed as `sent`. The result then shares those objects.
     """
-    missing = dict(sent or {})
+    missing = dict(sent or {})  # Each flow of the dump is removed from it, so only the absent ones remain.
     owned: FlowTable = {}
     foreign: FlowTable = {}
     learned = 0
@@ -132,11 +132,11 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
             length, match_length = _read_lengths(body, offset)
             record = _record_format(length, match_length)
             run_end = _run_end(body, offset, length)
-            flows: Iterable[tuple[bytes, ...]] = (
-                (record.unpack_from(body, offset),)
-                if run_end == offset + length
-                else record.iter_unpack(memoryview(body)[offset:run_end])
-            )
+            flows: Iterable[tuple[bytes, ...]]
+            if run_end == offset + length:
+                flows = (record.unpack_from(body, offset),)
+            else:
+                flows = record.iter_unpack(memoryview(body)[offset:run_end])
             for table, priority, timeouts_and_flags, cookie, match_fields, instructions in flows:
                 if cookie[0] != _OWN_COOKIE_PREFIX:
                     foreign[table + priority + match_fields] = cookie + timeouts_and_flags + instructions
@@ -150,7 +150,8 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = run_end
     if sent:
-        # Replace the dict `missing`, because a dict does not free memory when items are removed.
+        # The result is `sent`, with the flows that differ from it, and without those that the bridge lacks.
+        # `missing` is dropped before that copy, because a dict does not free memory when items are removed.
         absent = list(missing)
         missing = {}
         owned = sent | owned
@@ -176,7 +177,8 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
         )
     length, match_length = _LENGTHS.unpack_from(body, offset)
     # The match has a header of 4 bytes, and is padded to a multiple of 8 bytes.
-    if match_length < 4 or _STATS_HEAD + ((match_length + 7) & ~7) > length or length > remaining:
+    padded_match_length = (match_length + 7) & ~7
+    if match_length < 4 or _STATS_HEAD + padded_match_length > length or length > remaining:
         raise MalformedReplyError(
             f"a flow in the reply has invalid lengths: {length} bytes for the flow and {match_length} bytes "
             f"for its match ({remaining} bytes remain)"
@@ -193,12 +195,15 @@ def _run_end(body: bytes, offset: int, length: int) -> int:
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
         return following
-    last = len(body) - _MIN_FLOW_BYTES + 1
-    # A column holds the same length byte of all following records, assuming that they have this length. The
-    # number of equal bytes at its start is the number of records that agree in this byte.
-    columns = (body[offset + at : last + at : length] for at in _LENGTH_BYTES)
-    count = min(len(column) - len(column.lstrip(column[:1])) for column in columns)
-    return offset + min(count, (len(body) - offset) // length) * length
+    end_of_starts = len(body) - _MIN_FLOW_BYTES + 1  # No record can start at or after this offset.
+    count = (len(body) - offset) // length
+    for at in _LENGTH_BYTES:
+        # The column holds this byte of every record from here on, assuming that they all have this length.
+        # So the equal bytes at its start count the records that agree with the first one in this byte.
+        column = body[offset + at : end_of_starts + at : length]
+        agreeing = len(column) - len(column.lstrip(column[:1]))
+        count = min(count, agreeing)
+    return offset + count * length
 
 
 _LENGTH_BYTES = (0, 1, 50, 51)
@@ -215,7 +220,9 @@ def _record_format(length: int, match_length: int) -> Struct:
     padded = (match_length + 7) & ~7
     # The header yields the table, the priority, the timeouts with the flags, and the cookie.
     head = "2xs9x2s6s4x8s16x4x"
-    return Struct(f">{head}{match_length - 4}s{padded - match_length}x{length - _STATS_HEAD - padded}s")
+    match_fields = f"{match_length - 4}s{padded - match_length}x"
+    instructions = f"{length - _STATS_HEAD - padded}s"
+    return Struct(f">{head}{match_fields}{instructions}")
 
 
 _COUNTED = Struct(">HBxII2s6s4x8sQQ2xH")
@@ -239,6 +246,7 @@ class FlowDump:
         """
         self._deflated: list[bytes] = []
         self._decompress_lock = Lock()
+        # For each cookie prefix, this has the indexes in `_deflated` of the replies that have such a flow.
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
         for number, body in enumerate(bodies):
             owners = {body[offset + _OWNER_START : offset + _OWNER_END] for offset in _flow_offsets(body)}

@@ -61,6 +61,9 @@ Mod = tuple[FlowKey, FlowValue | None]
 The key encodes the table, priority and match. The value encodes the rest of the flow.
 """
 
+_XID_OFFSET = 4
+"""The offset of the transaction ID (xid) in the header of every OpenFlow message."""
+
 Shape = tuple[bool, int, int]
 """The key for grouping flow-mods by operation and size, so that each group can be encoded in bulk.
 
@@ -144,51 +147,59 @@ class _FlowMod:
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
-        match = key_length - 3  # The table and the priority precede the match in a key.
+        fields_length = key_length - 3  # The table and the priority precede the match fields in a key.
         # The cookie, the timeouts and the flags precede the instructions in a value.
-        instructions = max(0, value_length - 14)
+        instructions_length = max(0, value_length - 14)
         # The match has a header of 4 bytes, and is padded to a multiple of 8 bytes.
-        instructions_at = _MATCH_OFFSET + (match + 4 + 7) // 8 * 8
-        self.size = instructions_at + instructions
+        match_length = 4 + fields_length
+        instructions_at = _MATCH_OFFSET + (match_length + 7) // 8 * 8
+        self.size = instructions_at + instructions_length
         self._adds = value_length > 0
         self._key_spans = (
             _Span(to=24, start=0, length=1),  # The table.
             _Span(to=30, start=1, length=2),  # The priority.
-            _Span(to=_MATCH_OFFSET + 4, start=3, length=match),
+            _Span(to=_MATCH_OFFSET + 4, start=3, length=fields_length),
         )
         self._value_spans = (
             _Span(to=8, start=0, length=8),  # The cookie.
             _Span(to=26, start=8, length=4),  # The idle and hard timeouts.
             _Span(to=44, start=12, length=2),  # The flags.
-            _Span(to=instructions_at, start=14, length=instructions),
+            _Span(to=instructions_at, start=14, length=instructions_length),
         )
+        self._blank = self._build_blank(match_length)
+
+    def _build_blank(self, match_length: int) -> bytes:
+        """Return a message with only the fields that are the same for all flows of this template."""
         blank = bytearray(self.size)
-        blank[25] = _ADD if self._adds else _DELETE_STRICT
-        blank[32:44] = _ANY
-        blank[_MATCH_OFFSET : _MATCH_OFFSET + 4] = pack(">HH", 1, match + 4)
+        blank[25] = _ADD if self._adds else _DELETE_STRICT  # The command.
+        blank[32:44] = _ANY  # The buffer, the output port and the output group.
+        blank[_MATCH_OFFSET : _MATCH_OFFSET + 4] = pack(">HH", ofproto_v1_4.OFPMT_OXM, match_length)
         if not self._adds:
-            blank[8:24] = pack(">QQ", MAGIC, MASK)
+            blank[8:24] = pack(">QQ", MAGIC, MASK)  # The cookie and its mask.
+        # A longer message is never sent, and its length would not fit into the header.
         if self.size <= MAX_MESSAGE_BYTES:
-            blank[:4] = pack(">BBH", VERSION, MessageType.FLOW_MOD, self.size)
-        self._blank = bytes(blank)
+            blank[:_XID_OFFSET] = pack(">BBH", VERSION, MessageType.FLOW_MOD, self.size)
+        return bytes(blank)
+
+    def _bundle_header(self, bundle: int) -> bytes:
+        """Return the header that adds one flow-mod to a bundle. Its xid is filled in later."""
+        length = self.size + _BUNDLE_HEADER_BYTES
+        return pack(">BBH4xI2xH", VERSION, MessageType.BUNDLE_ADD_MESSAGE, length, bundle, ATOMIC_ORDERED)
 
     def pack(self, mods: Sequence[Mod], xid: int, bundle: int | None) -> bytearray:
         """Encode flow-mods into one buffer, with consecutive transaction IDs that start at `xid`."""
-        head = b""
-        if bundle is not None:
-            length = self.size + _BUNDLE_HEADER_BYTES
-            head = pack(
-                ">BBHIIHH", VERSION, MessageType.BUNDLE_ADD_MESSAGE, length, 0, bundle, 0, ATOMIC_ORDERED
-            )
+        head = b"" if bundle is None else self._bundle_header(bundle)
         keys = b"".join([key for key, _ in mods])
         values = b"".join([value for _, value in mods if value])
+        # Each source has the data of all flows in a row, with the spans to copy from each flow.
         sources: list[tuple[bytes, tuple[_Span, ...]]] = [(keys, self._key_spans)]
         if self._adds:
             sources.append((values, self._value_spans))
-        numbers = _encode_xids(xid, len(mods))
+        xids = _encode_xids(xid, len(mods))
+        xid_span = _Span(to=_XID_OFFSET, start=0, length=4)
         if head:  # The header of the bundle message, which precedes the flow-mod, repeats the xid.
-            sources.append((numbers, (_Span(4 - _BUNDLE_HEADER_BYTES, 0, 4),)))
-        sources.append((numbers, (_Span(4, 0, 4),)))
+            sources.append((xids, (xid_span._replace(to=_XID_OFFSET - _BUNDLE_HEADER_BYTES),)))
+        sources.append((xids, (xid_span,)))
         buffer = bytearray((head + self._blank) * len(mods))
         fill = _fill_each if len(mods) <= _MAX_SMALL_BATCH else _fill_columns
         for source, spans in sources:
@@ -311,10 +322,11 @@ class _InitialFill:
 
     def _defer_table_zero(self, mods: Iterable[Mod]) -> Iterator[Mod]:
         for mod in mods:
-            if mod[0][0]:  # The first byte of an encoded flow is its table number.
-                yield mod
-            else:
+            key, _ = mod
+            if key[0] == 0:  # The first byte of a key is the table number.
                 self.last.append(mod)
+            else:
+                yield mod
 
     def run(self, timeout: float, progress: Callable[[int], None]) -> list[FlowFailure]:
         """Install the flows in a series of OpenFlow bundles, and return the flows that were refused.
@@ -323,23 +335,25 @@ class _InitialFill:
         """
         self._channel.send(self._stream())
         progress(len(self._failures))
-        failed: set[int] = set()
-        for reply in self._channel.replies(self._xids[-1], timeout):
-            part, position = divmod(reply.xid - self._xids.start, _XIDS_PER_BUNDLE)
-            if reply.kind == MessageType.ERROR and part < len(self._parts):
-                failed.add(part)
-            elif (
-                reply.kind == MessageType.BUNDLE_CONTROL
-                and position == _XIDS_PER_BUNDLE - 1  # This is the commit request.
-                and part not in failed
-            ):
-                keys, _ = self._parts[part]
-                progress(len(keys))
-        for part in sorted(failed):
-            mods = list(zip(*self._parts[part], strict=True))
+        for number in sorted(self._await_bundles(timeout, progress)):
+            keys, values = self._parts[number]
+            mods = list(zip(keys, values, strict=True))
             self._failures += _commit_with_retries(self._channel, mods, timeout)
             progress(len(mods))
         return self._failures
+
+    def _await_bundles(self, timeout: float, progress: Callable[[int], None]) -> set[int]:
+        """Report each committed bundle to `progress`, and return the numbers of the bundles that failed."""
+        failed: set[int] = set()
+        for reply in self._channel.replies(self._xids[-1], timeout):
+            number, position = divmod(reply.xid - self._xids.start, _XIDS_PER_BUNDLE)
+            answers_commit = position == _XIDS_PER_BUNDLE - 1
+            if reply.kind == MessageType.ERROR and number < len(self._parts):
+                failed.add(number)
+            elif reply.kind == MessageType.BUNDLE_CONTROL and answers_commit and number not in failed:
+                keys, _ = self._parts[number]
+                progress(len(keys))
+        return failed
 
     def _stream(self) -> Iterator[bytes | bytearray]:
         """Yield each OpenFlow bundle as bytes. After the last bundle, yield a barrier request."""
@@ -354,9 +368,32 @@ class _InitialFill:
         """Encode the next bundle as an open request, the flow-mods and a commit request."""
         xid = self._xids[len(self._parts) * _XIDS_PER_BUNDLE]
         self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
-        open_request = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
-        commit_request = bundle_control(xid + FLOWS_PER_BUNDLE + 1, xid, Bundle.COMMIT_REQUEST)
-        return b"".join((open_request, *flow_mods(mods, xid + 1, xid), commit_request))
+        bundle = xid  # The xid of the open request also serves as the bundle's ID.
+        open_request = bundle_control(xid, bundle, Bundle.OPEN_REQUEST)
+        commit_request = bundle_control(xid + FLOWS_PER_BUNDLE + 1, bundle, Bundle.COMMIT_REQUEST)
+        return b"".join((open_request, *flow_mods(mods, xid + 1, bundle), commit_request))
+
+
+class _BundleXids(NamedTuple):
+    """The transaction IDs of one bundle. That of the open request also serves as the bundle's ID."""
+
+    open_request: int
+    first_flow: int
+    final_request: int
+    barrier: int
+
+
+def _reserve_bundle_xids(channel: Channel, flow_count: int) -> _BundleXids:
+    xids = channel.reserve(flow_count + 3)
+    return _BundleXids(open_request=xids[0], first_flow=xids[1], final_request=xids[-2], barrier=xids[-1])
+
+
+def _list_failures(mods: Sequence[Mod], refused: Refused) -> list[FlowFailure]:
+    failures = []
+    for position, reason in sorted(refused.items()):
+        key, _ = mods[position]
+        failures.append(FlowFailure(key, reason))
+    return failures
 
 
 def _commit_with_retries(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
@@ -365,12 +402,12 @@ def _commit_with_retries(channel: Channel, mods: Sequence[Mod], timeout: float) 
         if not mods:
             return failures
         refused, committed = _try_bundle(channel, mods, timeout)
-        failures += [FlowFailure(mods[position][0], reason) for position, reason in sorted(refused.items())]
+        failures += _list_failures(mods, refused)
         if committed:
             return failures
         mods = [mod for position, mod in enumerate(mods) if position not in refused]
     refused = _send_unbundled(channel, mods, timeout)
-    return failures + [FlowFailure(mods[position][0], reason) for position, reason in sorted(refused.items())]
+    return failures + _list_failures(mods, refused)
 
 
 def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFailure]:
@@ -383,14 +420,14 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
     refused: list[FlowFailure] = []
     for start in range(0, len(mods), FLOWS_PER_BUNDLE):
         part = mods[start : start + FLOWS_PER_BUNDLE]
-        xids = channel.reserve(len(part) + 3)
-        bundle = xids[0]
-        last_xid = xids[-1]
-        channel.send([bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)])
-        channel.send(flow_mods(part, xids[1], bundle))
-        channel.send([bundle_control(xids[-2], bundle, Bundle.DISCARD_REQUEST) + barrier(last_xid)])
-        refusals = _collect_errors(channel, xids[1], len(part), channel.replies(last_xid, timeout))
-        refused += [FlowFailure(part[position][0], reason) for position, reason in sorted(refusals.items())]
+        xids = _reserve_bundle_xids(channel, len(part))
+        bundle = xids.open_request
+        channel.send([bundle_control(xids.open_request, bundle, Bundle.OPEN_REQUEST)])
+        channel.send(flow_mods(part, xids.first_flow, bundle))
+        discard_request = bundle_control(xids.final_request, bundle, Bundle.DISCARD_REQUEST)
+        channel.send([discard_request + barrier(xids.barrier)])
+        replies = channel.replies(xids.barrier, timeout)
+        refused += _list_failures(part, _collect_errors(channel, xids.first_flow, len(part), replies))
     return refused
 
 
@@ -400,20 +437,18 @@ def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[
     The function reads replies only at the end, because a busy switch is slow to reply. A small bundle is sent
     in a single write to avoid thread switches.
     """
-    xids = channel.reserve(len(mods) + 3)
-    bundle = xids[0]
-    first_xid = xids[1]
-    commit_xid = xids[-2]
-    last_xid = xids[-1]
+    xids = _reserve_bundle_xids(channel, len(mods))
+    bundle = xids.open_request
+    commit_xid = xids.final_request
     stream: Iterator[bytes | bytearray] = chain(
-        [bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)],
-        flow_mods(mods, first_xid, bundle),
-        [bundle_control(commit_xid, bundle, Bundle.COMMIT_REQUEST) + barrier(last_xid)],
+        [bundle_control(xids.open_request, bundle, Bundle.OPEN_REQUEST)],
+        flow_mods(mods, xids.first_flow, bundle),
+        [bundle_control(commit_xid, bundle, Bundle.COMMIT_REQUEST) + barrier(xids.barrier)],
     )
     channel.send([b"".join(stream)] if len(mods) <= FLOWS_PER_BUNDLE else stream)
-    replies = list(channel.replies(last_xid, timeout))
+    replies = list(channel.replies(xids.barrier, timeout))
     committed = any(reply.kind == MessageType.BUNDLE_CONTROL and reply.xid == commit_xid for reply in replies)
-    return _collect_errors(channel, first_xid, len(mods), iter(replies)), committed
+    return _collect_errors(channel, xids.first_flow, len(mods), iter(replies)), committed
 
 
 def _send_unbundled(channel: Channel, mods: Sequence[Mod], timeout: float) -> Refused:

@@ -1,7 +1,10 @@
 """Evaluate the ACLs of a station for whole sets of peer addresses and services.
 
-Each peer of a rule has two bits. The lower bit is set if the packet matches the peer. The higher bit is set
-for the peer's link-local traffic, which only the rules that deny match.
+The *peer* of a rule is its other side, such as a subnet or a port group. An integer called `bits` says which
+peers a packet matches. Peer n has bit 2n for its ordinary traffic, and bit 2n + 1 for its link-local traffic,
+which only the rules that deny match.
+
+An integer called `positions` is a set of rules instead, in which bit n stands for the nth rule of a filter.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_members
 
 DNS_NAMES = "*"
-"""No network can have this name."""
+"""The key of the DNS peers in `PeerAddresses.joining`. No network can have this name."""
 
 
 class Entry(NamedTuple):
@@ -90,6 +93,18 @@ class PeerAddresses(NamedTuple):
     joining: dict[str, tuple[Ranges, set[int]]]
 
 
+class _JoiningPool(NamedTuple):
+    """The addresses of the VMs that may join a network, and the alternative bits that such a VM can have.
+
+    `marker` is a bit above those of all peers, which flags the segments of these addresses.
+    """
+
+    marker: int
+    network: str
+    addresses: Ranges
+    identities: list[int]
+
+
 class Filter:
     """The rules of one direction of a list of ACLs."""
 
@@ -99,23 +114,24 @@ class Filter:
         self.mask = reduce(or_, (entry.bits for entry in entries), 0)
         self.is_stateful = all(entry.is_stateful for entry in entries)
         self._work = work
-        # Each pool of joining VMs gets a marker bit above the bits of the peers.
-        self._joining: list[tuple[int, str, list[int]]] = []
-        for network, (_, identities) in peers.joining.items():
+        self._joining: list[_JoiningPool] = []
+        for network, (addresses, identities) in peers.joining.items():
             work.spend(len(identities))
             masked = {bits & self.mask for bits in identities} - {0}
             if masked:
                 marker = 1 << (self.mask.bit_length() + len(self._joining))
-                self._joining.append((marker, network, [0, *sorted(masked)]))
+                alternatives = [0, *sorted(masked)]  # With 0, no VM has the address.
+                self._joining.append(_JoiningPool(marker, network, addresses, alternatives))
         work.spend(len(entries))
         self._pieces: dict[Remote, list[Piece]] = {}
         self._verdicts: dict[int, Verdicts] = {}
-        self._positions = {self.mask: (1 << len(entries)) - 1}
+        every_position = (1 << len(entries)) - 1
+        self._positions = {self.mask: every_position}  # A packet that matches all peers matches all rules.
 
     @cached_property
     def _by_address(self) -> tuple[list[int], list[int]]:
         """Return the segments of the addresses, with the bits of their peers and their markers."""
-        sets = {marker: self._peers.joining[network][0] for marker, network, _ in self._joining}
+        sets = {pool.marker: pool.addresses for pool in self._joining}
         for entry in self.entries:
             if entry.bits:
                 bit = _lowest_bit(entry.bits)
@@ -133,21 +149,26 @@ class Filter:
         """Return the bits of an address, and the next address that may have other bits."""
         edges, bits = self._by_address
         index = bisect_right(edges, address)
-        return bits[index] & self.mask, edges[index] if index < len(edges) else EVERY_ADDRESS.edges[-1]
+        segment_end = edges[index] if index < len(edges) else EVERY_ADDRESS.edges[-1]
+        return bits[index] & self.mask, segment_end
 
     def first_entry(self, bits: int, service: int) -> Entry | None:
         """Return the rule that decides one service."""
         edges, positions = self._by_service
-        found = positions[bisect_right(edges, service)]
-        if found:
-            found &= self._find_positions(bits)
-        return self.entries[_lowest_bit(found).bit_length() - 1] if found else None
+        matching = positions[bisect_right(edges, service)]
+        if matching:
+            matching &= self._find_positions(bits)
+        if not matching:
+            return None
+        first_position = _lowest_bit(matching).bit_length() - 1
+        return self.entries[first_position]
 
     @cached_property
     def _by_peer(self) -> Mapping[int, int]:
         """Map the number of each bit, counted from 1, to the positions of its rules. 0 is for any peer."""
         positions = defaultdict[int, int](int)
         for index, entry in enumerate(self.entries):
+            # A rule has at most two bits, so the highest and the lowest one are all of them.
             positions[entry.bits.bit_length()] |= 1 << index
             positions[_lowest_bit(entry.bits).bit_length()] |= 1 << index
         return positions
@@ -182,37 +203,46 @@ class Filter:
             return NOTHING
         self._work.spend(len(self.entries) // 8)
         allowing = {entry.bits for entry in self.entries if entry.allows and entry.services & wanted}
-        is_open = 0 in allowing or not self.entries
-        return EVERY_ADDRESS if is_open else Ranges.union(self._peers.possible[bit] for bit in allowing)
+        allows_any_peer = 0 in allowing
+        if allows_any_peer or not self.entries:
+            return EVERY_ADDRESS
+        return Ranges.union(self._peers.possible[bit] for bit in allowing)
 
     def split(self, remote: Remote) -> list[Piece]:
         """Divide the addresses of the other side into the parts that the rules distinguish."""
         if not self.mask:
             return [Piece(remote.addresses, (0,))] if remote.addresses else []
         if remote not in self._pieces:
-            by_bits = defaultdict[int, list[tuple[int, int]]](list)
-            all_edges, all_bits = self._by_address
-            for start, stop in remote.addresses.pairs():
-                first = bisect_right(all_edges, start)
-                last = bisect_left(all_edges, stop)
-                edges = (start, *all_edges[first:last], stop)
-                for index, bits in enumerate(all_bits[first : last + 1]):
-                    by_bits[bits].append((edges[index], edges[index + 1]))
+            by_bits = self._group_by_bits(remote.addresses)
             self._work.spend(1 + sum(map(len, by_bits.values())) // 8)
             self._pieces[remote] = [
                 Piece(Ranges.of(pairs), self._variants(bits, remote)) for bits, pairs in by_bits.items()
             ]
         return self._pieces[remote]
 
+    def _group_by_bits(self, addresses: Ranges) -> dict[int, list[tuple[int, int]]]:
+        """Cut the addresses at the edges of the segments, and list the (start, stop) pairs by their bits."""
+        by_bits = defaultdict[int, list[tuple[int, int]]](list)
+        all_edges, all_bits = self._by_address
+        for start, stop in addresses.pairs():
+            first = bisect_right(all_edges, start)
+            last = bisect_left(all_edges, stop)
+            edges = (start, *all_edges[first:last], stop)
+            for index, bits in enumerate(all_bits[first : last + 1]):
+                by_bits[bits].append((edges[index], edges[index + 1]))
+        return by_bits
+
     def _variants(self, bits: int, remote: Remote) -> tuple[int, ...]:
+        """Return the alternative bits of a segment, one for each kind of station that may use it."""
         variants = [(bits | identity) & self.mask for identity in remote.identities]
-        for marker, network, identities in self._joining:
-            if bits & marker and network != remote.network:
-                self._work.spend(len(variants) * len(identities))
-                variants = [known | identity for identity in identities for known in variants]
+        for pool in self._joining:
+            if bits & pool.marker and pool.network != remote.network:
+                self._work.spend(len(variants) * len(pool.identities))
+                variants = [variant | identity for identity in pool.identities for variant in variants]
         return tuple(dict.fromkeys(variants))
 
     def verdicts(self, bits: int) -> Verdicts:
+        """Apply the rules that match a peer in order, so that the first one decides each service."""
         if not self.entries:
             return Verdicts(EVERY_SERVICE, EVERY_SERVICE, NOTHING)
         if bits not in self._verdicts:
@@ -246,6 +276,21 @@ def _lowest_bit(bits: int) -> int:
     return bits & -bits
 
 
+def _with_link_local(bit: int) -> int:
+    """Return both bits of a peer, given its lower one."""
+    return bit | (bit << 1)
+
+
+def _addresses_by_label(stations: Iterable[Station]) -> dict[Label, list[Ranges]]:
+    """Return the addresses of the existing stations that have each label."""
+    by_label = defaultdict[Label, list[Ranges]](list)
+    for station in stations:
+        if not station.is_stand_in:
+            for label in station.labels:
+                by_label[label].append(station.addresses)
+    return by_label
+
+
 def _list_bits(bits: int) -> Iterator[int]:
     while bits:
         bit = bits & -bits
@@ -254,7 +299,10 @@ def _list_bits(bits: int) -> Iterator[int]:
 
 
 def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]]:
-    """Return all edges of the sets, and the bits of the sets that cover the segment before each edge."""
+    """Return all edges of the sets, and the bits of the sets that cover the segment before each edge.
+
+    With bit 1 for 10-29 and bit 2 for 20-39, these are [10, 20, 30, 40] and [0, 1, 3, 2, 0].
+    """
     flips = defaultdict[int, int](int)
     for bit, some in sets.items():
         for edge in some.edges:
@@ -280,50 +328,61 @@ class Policy:
         self._peer_bits: dict[tuple[Peer, bool], int] = {}
         self._peers_in_order: list[Peer] = []
         self._pattern_bits = defaultdict[str, int](int)
-        pools = joining_addresses(topology) if any(station.is_stand_in for station in stations) else {}
+        has_stand_ins = any(station.is_stand_in for station in stations)
+        pools = joining_addresses(topology) if has_stand_ins else {}
         joining = {name: (pool, set[int]()) for name, pool in pools.items()}
-        self._peers = PeerAddresses({}, {}, joining)
+        self._peers = PeerAddresses(fixed={}, possible={}, joining=joining)
         self._label_bits = defaultdict[Label, int](int)
         self._network_bits = defaultdict[str, int](int)
-        self._declared = defaultdict[Label, list[Ranges]](list)
-        for station in stations:
-            if station.is_stand_in:
-                continue
-            for label in station.labels:
-                self._declared[label].append(station.addresses)
-        used = dict.fromkeys(name for station in stations for name in station.acls)
-        used |= dict.fromkeys(other_acls)
-        self._entries = {
-            name: [
-                (rule.direction, self._entry(name, number, rule))
-                for number, rule in enumerate(topology.acls[name], 1)
-            ]
-            for name in used
-        }
+        self._declared = _addresses_by_label(stations)
+
+        # Reading the rules gives each peer its bits, on which all later steps depend.
+        acl_names = [name for station in stations for name in station.acls]
+        acl_names += other_acls
+        self._entries = {name: self._read_rules(name) for name in dict.fromkeys(acl_names)}
         entries = [entry for rules in self._entries.values() for _, entry in rules]
         self._denied = reduce(or_, (entry.bits for entry in entries if not entry.allows), 0)
+
         self._macs = defaultdict[str, set[int]](set)
+        self._record_identities(stations)
+        # A lookup may or may not open an outside address, so it counts for `never` but not for `always`.
+        self.dns_bits = sum(bit for (peer, _), bit in self._peer_bits.items() if peer.dns)
+        if self.dns_bits:
+            openable = EVERY_ADDRESS - subnets(closed_subnets(topology))
+            joining[DNS_NAMES] = openable, {self.dns_bits}
+        self._record_possible_addresses()
+        self._filters: dict[tuple[tuple[str, ...], str], Filter] = {}
+
+    def _read_rules(self, acl: str) -> list[tuple[str, Entry]]:
+        """Return the direction and the entry of each rule of an ACL."""
+        rules = enumerate(self._topology.acls[acl], 1)
+        return [(rule.direction, self._entry(acl, number, rule)) for number, rule in rules]
+
+    def _record_identities(self, stations: Sequence[Station]) -> None:
+        """Record the bits of the stations whose addresses the file does not give."""
         for station in stations:
             if not station.port.has_address:
                 self._macs[station.port.network].add(self.identity(station))
             elif station.is_stand_in:
-                joining[station.port.network][1].add(self.identity(station))
-        # A lookup may or may not open an outside address, so it counts for `never` but not for `always`.
-        self.dns_bits = sum(bit for (peer, _), bit in self._peer_bits.items() if peer.dns)
-        if self.dns_bits:
-            joining[DNS_NAMES] = EVERY_ADDRESS - subnets(closed_subnets(topology)), {self.dns_bits}
-        claims = [(pool, reduce(or_, identities, 0)) for pool, identities in joining.values()]
+                _, identities = self._peers.joining[station.port.network]
+                identities.add(self.identity(station))
+
+    def _record_possible_addresses(self) -> None:
+        """Widen each peer's addresses by those that joining VMs, lookups and addressless stations may use."""
+        claims = [(pool, reduce(or_, identities, 0)) for pool, identities in self._peers.joining.values()]
         claims += ((EVERY_ADDRESS, reduce(or_, identities)) for identities in self._macs.values())
         for bit, fixed in self._peers.fixed.items():
-            self._peers.possible[bit] = Ranges.union((fixed, *(some for some, bits in claims if bits & bit)))
-        self._filters: dict[tuple[tuple[str, ...], str], Filter] = {}
+            claimed = (addresses for addresses, claiming_bits in claims if claiming_bits & bit)
+            self._peers.possible[bit] = Ranges.union((fixed, *claimed))
 
     def identity(self, station: Station) -> int:
         """Return the bits of the peers that name a station, unless its declared addresses tell as much."""
         bits = 0
         for label in station.labels:
             bits |= self._label_bits.get(label, 0)
-        return bits if station.is_stand_in or not station.port.has_address else bits & self._denied
+        if station.is_stand_in or not station.port.has_address:
+            return bits
+        return bits & self._denied
 
     def label_bits(self, label: Label) -> int:
         """Return the bits of the peers that list a name."""
@@ -349,11 +408,10 @@ class Policy:
         """Return the peers of some bits with their addresses, which two topologies can compare."""
         peers = []
         while bits:
-            position = _lowest_bit(bits).bit_length() - 1
-            peer = self._peers_in_order[position // 2]
-            bit = 1 << (position & ~1)
-            peers.append((peer, self._peers.fixed[bit]))
-            bits &= ~(bit | bit << 1)
+            peer_number = (_lowest_bit(bits).bit_length() - 1) // 2
+            bit = 1 << (2 * peer_number)
+            peers.append((self._peers_in_order[peer_number], self._peers.fixed[bit]))
+            bits &= ~_with_link_local(bit)
         return frozenset(peers)
 
     def link_local_bits(self, network: str) -> int:
@@ -366,29 +424,34 @@ class Policy:
     def filter(self, acls: tuple[str, ...], direction: str) -> Filter:
         """Return the same object for all lists of ACLs that have the same rules in this direction."""
         if (acls, direction) not in self._filters:
-            by_acl = {
-                name: [entry for way, entry in self._entries[name] if way == direction] for name in acls
-            }
-            key = tuple(name for name in acls if by_acl[name]), direction
-            if key not in self._filters:
-                entries = [entry for some in by_acl.values() for entry in some]
-                self._filters[key] = Filter(entries, self._peers, self._work)
-            self._filters[acls, direction] = self._filters[key]
+            by_acl = {name: self._entries_in_direction(name, direction) for name in acls}
+            acls_with_rules = tuple(name for name in acls if by_acl[name])
+            shared_key = acls_with_rules, direction
+            if shared_key not in self._filters:
+                entries = [entry for acl_entries in by_acl.values() for entry in acl_entries]
+                self._filters[shared_key] = Filter(entries, self._peers, self._work)
+            self._filters[acls, direction] = self._filters[shared_key]
         return self._filters[acls, direction]
 
+    def _entries_in_direction(self, acl: str, direction: str) -> list[Entry]:
+        return [entry for rule_direction, entry in self._entries[acl] if rule_direction == direction]
+
     def _entry(self, acl: str, number: int, rule: Rule) -> Entry:
-        parts = rule.ports if rule.icmp_type is None else (rule.icmp_type,)
-        matched = services(rule.protocol, parts)
-        if parts and not rule.stateful:
+        ports_or_type = rule.ports if rule.icmp_type is None else (rule.icmp_type,)
+        matched = services(rule.protocol, ports_or_type)
+        if ports_or_type and not rule.stateful:
             matched &= WHOLE  # Without conntrack, the switch sees no ports in a fragment.
         allows = rule.action == "allow"
-        bit = self._bit(rule.peer, denies=not allows)
-        return Entry(acl, number, bit if allows else bit | bit << 1, matched, allows, rule.stateful)
+        bit = self._assign_bit(rule.peer, denies=not allows)
+        bits = bit if allows else _with_link_local(bit)
+        return Entry(acl, number, bits, services=matched, allows=allows, is_stateful=rule.stateful)
 
-    def _bit(self, peer: Peer, *, denies: bool) -> int:
+    def _assign_bit(self, peer: Peer, *, denies: bool) -> int:
+        """Return the lower bit of a peer, or 0 for any peer. The first call records what the peer matches."""
         if not peer.named:
             return 0
-        key = peer, denies and peer.outside  # Only this peer's addresses depend on the action.
+        # Only the peer `outside` has other addresses in a rule that denies, and so needs separate bits there.
+        key = peer, (denies and peer.outside)
         if key not in self._peer_bits:
             bit = 1 << (2 * len(self._peer_bits))
             self._peer_bits[key] = bit

@@ -1,4 +1,8 @@
-"""Search for a packet that breaks an assertion under `never`."""
+"""Search for a packet that breaks an assertion under `never`.
+
+A *station* is anything that sends or receives packets, a *party* is a group of stations that behave alike,
+and a *way* is a set of packets that take the same path.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +67,11 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
 
 def _ip_versions(parties: Sequence[Party]) -> set[int]:
     """Return the IP versions of the selected addresses."""
-    return {version for version, some in VERSIONS.items() if any(party.limit & some for party in parties)}
+    versions = set()
+    for version, addresses in VERSIONS.items():
+        if any(party.limit & addresses for party in parties):
+            versions.add(version)
+    return versions
 
 
 def _suspects(
@@ -75,19 +83,23 @@ def _suspects(
         admitted = receiver.inbound.possible_peers(wanted)
         if admitted:
             by_network.setdefault(receiver.port.network, []).append((receiver, admitted))
-    sent = wanted | site.ways.forwarded_services
+    sent = wanted | site.ways.forwarded_services  # A port forward can turn another port into a wanted one.
     for sender in senders:
         if not by_network or not sender.outbound.possible & sent:
             continue
         sources = site.ways.possible_sources(sender.terminal)
         site.work.spend(1 + len(by_network) // 8)
-        for network, some in by_network.items():
-            if site.ways.may_connect(sender.port.network, network):
-                site.work.spend(len(some) // 8)
-                yield from ((sender, receiver) for receiver, admitted in some if admitted & sources)
+        for network, candidates in by_network.items():
+            if not site.ways.may_connect(sender.port.network, network):
+                continue
+            site.work.spend(len(candidates) // 8)
+            for receiver, admitted in candidates:
+                if admitted & sources:
+                    yield sender, receiver
 
 
 def _select(site: Site, selector: Selector, direction: str) -> Iterator[Party]:
+    """Yield the parties that a selector names, as senders for 'out' and as receivers for 'in'."""
     labels, addresses = site.resolve(selector)
     stations = [station for label in labels for station in site.labelled(label)]
     is_lan_only = direction == "in" and OUTSIDE not in labels
@@ -95,8 +107,9 @@ def _select(site: Site, selector: Selector, direction: str) -> Iterator[Party]:
     yield from site.merge((station for station in stations if station not in lans), direction)
     for lan in lans:
         # A network includes the systems on its LAN, but not the destinations behind their routers.
-        own = site.topology.networks[lan.port.network].subnets
-        yield from site.merge([lan], direction, subnets(own) | LINK_LOCAL if own else EVERY_ADDRESS)
+        lan_subnets = site.topology.networks[lan.port.network].subnets
+        on_lan = (subnets(lan_subnets) | LINK_LOCAL) if lan_subnets else EVERY_ADDRESS
+        yield from site.merge([lan], direction, on_lan)
     if addresses:
         site.work.spend(len(site.stations) // 8)
         yield from site.merge(_users_of(site, addresses, direction), direction, addresses)
@@ -106,13 +119,15 @@ def _users_of(site: Site, addresses: Ranges, direction: str) -> Iterator[Station
     """Yield the stations that can send from one of the addresses, or that packets for them can reach."""
 
     @cache
-    def is_shared(network: str) -> bool:
+    def concerns_whole_network(network: str) -> bool:
         shared = site.ways.outer_addresses(network) | site.ways.multicast_addresses(network)
-        return bool(addresses & (LINK_LOCAL | shared if direction == "in" else LINK_LOCAL))
+        of_every_station = (LINK_LOCAL | shared) if direction == "in" else LINK_LOCAL
+        return bool(addresses & of_every_station)
 
     for station in site.stations:
-        further = station.port.forged if direction == "out" else station.port.accepted
-        if is_shared(station.port.network) or station.addresses & addresses or further & addresses:
+        port = station.port
+        additional = port.forged if direction == "out" else port.accepted
+        if concerns_whole_network(port.network) or station.addresses & addresses or additional & addresses:
             yield station
 
 
@@ -120,6 +135,7 @@ def _violations(site: Site, sender: Party, receiver: Party, wanted: Ranges) -> I
     site.work.spend()
     for whole in site.ways.between(sender.terminal, receiver.terminal):
         for way in _selected_parts(whole, sender, receiver, wanted):
+            # If the receiver's rules distinguish the addresses of a NAT pool, each needs a check of its own.
             is_told_apart = way.seen is not None and len(receiver.inbound.split(Remote(way.seen))) > 1
             parts = way.by_pool_address(site.work, samples=True) if is_told_apart else (way,)
             for part in parts:
@@ -146,16 +162,19 @@ def _passing(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[O
     """Yield an outcome if both filters let a packet of the way through."""
     for passage in passages(sender, receiver, way):
         part = passage.way
-        pair = find_pair(_users(sender, part.sources), _users(receiver, part.targets or part.destinations))
+        sending = _members_using(sender, part.sources)
+        receiving = _members_using(receiver, part.targets or part.destinations)
+        pair = find_pair(sending, receiving)
         if pair is not None:
             rules = passage.find_rules(Ranges.one(choose_service(part.services)))
             yield _broken(_example(site, pair, part), way, [rule_cause(rule) for rule in rules])
 
 
-def _users(party: Party, addresses: Ranges) -> Iterator[Station]:
+def _members_using(party: Party, addresses: Ranges) -> Iterator[Station]:
     """Yield the members that can use one of the addresses, beginning with those that own one."""
     yield from (member for member in party.members if member.addresses & addresses)
-    if addresses - party.terminal.addresses or addresses & (party.port.forged | party.port.accepted):
+    unowned = addresses - party.terminal.addresses
+    if unowned or addresses & (party.port.forged | party.port.accepted):
         yield from party.members
 
 
@@ -163,20 +182,20 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
     sender, receiver = pair
     source = choose_address(site.topology, sender, way.sources)
     destination = choose_address(site.topology, receiver, way.destinations, source)
-    service = choose_service(way.services)
+    packet = Packet.of(choose_service(way.services))
     arrives_as = None
     if way.seen or way.targets:
         seen = (way.seen or Ranges.one(source)).choose(*EXAMPLES)
         if way.pool:
             seen = way.pool.paired_address(source)
         target = choose_address(site.topology, receiver, way.targets or Ranges.one(destination), source)
-        arrives_as = seen, target, way.port or Packet.of(service).port
-    return Example(
-        sender, receiver, source, destination, Packet.of(service), arrives_as, way.is_on_host, way.is_relayed
-    )
+        target_port = way.port or packet.port
+        arrives_as = seen, target, target_port
+    return Example(sender, receiver, source, destination, packet, arrives_as, way.is_on_host, way.is_relayed)
 
 
 def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
+    """Explain why the example packet arrives. `rules` has the rules that allow it."""
     sender = example.sender
     receiver = example.receiver
     causes = list(rules)
@@ -185,7 +204,8 @@ def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
             causes.append(Cause(f"{station.name} is in audit mode", station.entity))
     if not causes:
         causes.append(Cause("no ACL filters the packet", receiver.entity))
-    is_forged = example.source not in sender.addresses | LINK_LOCAL and not sender.port.is_uplink
+    genuine_sources = sender.addresses | LINK_LOCAL
+    is_forged = example.source not in genuine_sources and not sender.port.is_uplink
     if is_forged:
         causes.append(Cause("port security lets the sender use that source address", sender.entity))
     if way.entity:

@@ -38,7 +38,7 @@ from vswitchctl.topology.queries.through_host import find_exits
 OUTSIDE: Final[Label] = ("outside", "")
 
 _PRIVATE: Final = subnets(["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15"])
-_PUBLIC: Final = (ROUTABLE & VERSIONS[4]) - _PRIVATE | subnets(["2000::/3"])
+_PUBLIC: Final = ((ROUTABLE & VERSIONS[4]) - _PRIVATE) | subnets(["2000::/3"])
 """The addresses that systems on the internet can have (RFC 6890)."""
 
 EXAMPLES: Final = (single_addresses(["203.0.113.5", "2001:db8:ffff::5"]), _PUBLIC, ROUTABLE)
@@ -47,8 +47,8 @@ EXAMPLES: Final = (single_addresses(["203.0.113.5", "2001:db8:ffff::5"]), _PUBLI
 
 def internet(topology: Topology) -> Ranges:
     """Return the addresses that `outside` stands for in `always`."""
-    own = subnets(subnet for network in topology.networks.values() for subnet in network.subnets)
-    return (_PUBLIC - own - guarded_addresses(topology)) & undeclared_addresses(topology)
+    foreign = _PUBLIC - _declared_subnets(topology) - guarded_addresses(topology)
+    return foreign & undeclared_addresses(topology)
 
 
 def guarded_addresses(topology: Topology) -> Ranges:
@@ -60,29 +60,39 @@ def guarded_addresses(topology: Topology) -> Ranges:
     return single_addresses(addresses)
 
 
+def _declared_subnets(topology: Topology) -> Ranges:
+    return subnets(subnet for network in topology.networks.values() for subnet in network.subnets)
+
+
 def may_be_behind_exit_host(topology: Topology, network: str, addresses: Ranges) -> bool:
     """Check whether outside addresses may be in a network that the exit host of `network` keeps closed."""
-    own = subnets(subnet for declared in topology.networks.values() for subnet in declared.subnets)
+    foreign_private = addresses - _PUBLIC - _declared_subnets(topology)
     exits = [found for found in find_exits(topology) if found.router == router_of(topology).get(network)]
-    return any(addresses - _PUBLIC - own - subnets(found.opened) for found in exits)
+    return any(foreign_private - subnets(found.opened) for found in exits)
 
 
 def privately_forwarded(topology: Topology, network: str) -> Ranges:
     """Return the services that a network's router forwards from a private address of its exit host."""
-    found = NOTHING
-    for forward in topology.routers[router_of(topology)[network]].forwards:
-        if forward.host_address and single_addresses([forward.host_address]) - _PUBLIC:
-            inside = [split_port(topology, text)[1] or forward.port for text in forward.to]
-            found |= services(forward.protocol, [forward.port, *inside], 4)
-    return found
+    forwarded = NOTHING
+    router = topology.routers[router_of(topology)[network]]
+    for forward in router.forwards:
+        is_private = forward.host_address and single_addresses([forward.host_address]) - _PUBLIC
+        if not is_private:
+            continue
+        ports = [forward.port]
+        for target in forward.to:
+            _, target_port = split_port(topology, target)
+            ports.append(target_port or forward.port)
+        forwarded |= services(forward.protocol, ports, version=4)
+    return forwarded
 
 
 @derived(*GRAPH)
 def undeclared_addresses(topology: Topology) -> Ranges:
     """Return the addresses that an outside system can have without forging them."""
-    closed = (network for name, network in topology.networks.items() if name not in uplinks(topology))
-    own = subnets(subnet for network in closed for subnet in network.subnets)
-    return ROUTABLE - own - Ranges.union(declared_addresses(topology).values())
+    without_uplink = (network for name, network in topology.networks.items() if name not in uplinks(topology))
+    closed_subnets = subnets(subnet for network in without_uplink for subnet in network.subnets)
+    return ROUTABLE - closed_subnets - Ranges.union(declared_addresses(topology).values())
 
 
 @derived(*GRAPH)
@@ -91,7 +101,8 @@ def uplinks(topology: Topology) -> Mapping[str, list[str]]:
     found: dict[str, list[str]] = {}
     for name, node in topology.nodes.items():
         if type(node) is Uplink or (type(node) is LinuxBridge and node.external):
-            for network in filter(None, (node.network, *getattr(node, "trunk", ()))):
+            carried = (node.network, *getattr(node, "trunk", ()))
+            for network in filter(None, carried):
                 found.setdefault(network, []).append(name)
     return found
 
@@ -107,11 +118,14 @@ def list_stations(topology: Topology, stand_ins: tuple[Station, ...]) -> tuple[S
     """Return all stations. Those that lead outside are labelled, and the uplinks of each network are one."""
     hops = _next_hops(topology)
     stations = (*declared_stations(topology), *stand_ins)
-    marked = [_marked(topology, station, hops.get(station.port.network, NOTHING)) for station in stations]
+    marked = [
+        _mark_if_outside(topology, station, hops.get(station.port.network, NOTHING)) for station in stations
+    ]
     return (*marked, *_uplink_stations(topology, hops))
 
 
 def _next_hops(topology: Topology) -> dict[str, Ranges]:
+    """Return the next hops of the static routes in each network."""
     hops: dict[str, Ranges] = {}
     for router in topology.routers.values():
         for route in router.routes:
@@ -120,46 +134,67 @@ def _next_hops(topology: Topology) -> dict[str, Ranges]:
     return hops
 
 
-def _marked(topology: Topology, station: Station, hops: Ranges) -> Station:
+def _mark_if_outside(topology: Topology, station: Station, network_hops: Ranges) -> Station:
+    """Give the label `outside` to a station that is a next hop, a TUN node or a host port."""
     port = station.port
-    kind = None if station.is_stand_in else type(topology.nodes[station.node])
-    own_hops = hops
-    if hops:
-        own_hops &= port.resolved if station.is_stand_in else port.resolved | station.addresses
-    if own_hops or kind is Tun:
-        port = port._replace(hops=own_hops, accepted=port.accepted | _beyond(topology, port.network))
-    elif kind is not HostPort:
+    node_type = None if station.is_stand_in else type(topology.nodes[station.node])
+    station_hops = _hops_at(station, network_hops)
+    forwards_packets = bool(station_hops) or node_type is Tun
+    if not forwards_packets and node_type is not HostPort:
         return station
+    if forwards_packets:
+        port = port._replace(hops=station_hops, accepted=port.accepted | _beyond(topology, port.network))
     return replace(station, port=port, labels=station.labels | {OUTSIDE})
+
+
+def _hops_at(station: Station, network_hops: Ranges) -> Ranges:
+    """Return the next hops for which a router finds the station."""
+    if not network_hops:
+        return network_hops
+    if station.is_stand_in:  # Its addresses are only those that a future VM could get.
+        return network_hops & station.port.resolved
+    return network_hops & (station.port.resolved | station.addresses)
 
 
 def _beyond(topology: Topology, network: str) -> Ranges:
     """Return the destinations that may lie behind an uplink or a forwarding endpoint of a network."""
     router = topology.routers.get(router_of(topology).get(network, ""))
-    neighbours = (topology.networks[name] for name in (router.networks if router else ()) if name != network)
+    routed_networks = router.networks if router else ()
+    neighbours = (topology.networks[name] for name in routed_networks if name != network)
     inside = subnets(subnet for neighbour in neighbours for subnet in neighbour.subnets)
     return ROUTABLE - inside - declared_addresses(topology)[network]
 
 
 def _uplink_stations(topology: Topology, hops: Mapping[str, Ranges]) -> Iterator[Station]:
-    exits = {found.uplink for found in find_exits(topology)}
+    """Yield one station for all systems behind the uplinks of each network."""
+    exit_uplinks = {found.uplink for found in find_exits(topology)}
     for network, names in uplinks(topology).items():
-        is_exit = names[0] in exits
-        own_hops = hops.get(network, NOTHING)
-        if own_hops:
-            inside = (one.addresses for one in declared_stations(topology) if one.port.network == network)
-            own_hops -= Ranges.union(inside)
+        uplink = names[0]
+        is_exit = uplink in exit_uplinks
+        outside_hops = hops.get(network, NOTHING)
+        if outside_hops:
+            inside = (station for station in declared_stations(topology) if station.port.network == network)
+            outside_hops -= Ranges.union(station.addresses for station in inside)
+        not_forwarded = exit_only_addresses(topology) if is_exit else NOTHING
         port = Port(
             network,
             forged=EVERY_ADDRESS,
-            accepted=_beyond(topology, network) - (exit_only_addresses(topology) if is_exit else NOTHING),
-            resolved=own_hops,
-            hops=own_hops,
+            accepted=_beyond(topology, network) - not_forwarded,
+            resolved=outside_hops,
+            hops=outside_hops,
             has_any_mac=True,
             serves_dhcp=True,
             is_uplink=True,
         )
         # A system on a physical LAN is a member of the network, whereas a transit network has no members.
-        labels = frozenset({OUTSIDE}) | (frozenset() if is_exit else network_labels(topology, network))
-        name = "the outside" if is_exit else f"a system behind {names[0]}"
-        yield Station(name, Section.NETWORKS.id(network), Section.NODES.id(names[0]), port, NOTHING, labels)
+        labels = frozenset({OUTSIDE})
+        if not is_exit:
+            labels |= network_labels(topology, network)
+        yield Station(
+            name="the outside" if is_exit else f"a system behind {uplink}",
+            node=Section.NETWORKS.id(network),
+            entity=Section.NODES.id(uplink),
+            port=port,
+            addresses=NOTHING,
+            labels=labels,
+        )

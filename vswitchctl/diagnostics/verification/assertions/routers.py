@@ -61,7 +61,13 @@ class Entrance(NamedTuple):
 
 
 class RouterModel(NamedTuple):
-    """A router. `pool` has its addresses for source NAT, and `nat_addresses` has all its outside ones."""
+    """A router.
+
+    - `networks` has its inside networks, and `outside` is the name of its outside network, or empty.
+    - `table` has the destinations of each hop, and `by_network` has those of all hops into each network.
+    - `pool` has its addresses for source NAT, and `nat_addresses` has all its outside ones.
+    - `exit` is set if it reaches the outside through a host.
+    """
 
     name: str
     networks: tuple[str, ...]
@@ -80,29 +86,29 @@ class RouterModel(NamedTuple):
 @derived(*GRAPH)
 def router_models(topology: Topology) -> tuple[RouterModel, ...]:
     exits = {found.router: found for found in find_exits(topology)}
-    models = []
-    for name, router in topology.routers.items():
-        table = _routing_table(topology, router)
-        pool = pool_range(router.nat) if router.nat else None
-        addresses = Ranges((pool.first, pool.last + 1)) if pool else NOTHING
-        outer = Ranges.of((first, last + 1) for (first, last), _ in outer_ranges(router))
-        by_network: dict[str, Ranges] = {}
-        for hop, some in table.items():
-            by_network[hop.network] = by_network.get(hop.network, NOTHING) | some
-        model = RouterModel(
-            name=name,
-            networks=router.networks,
-            outside=router.outside or "",
-            table=table,
-            by_network=by_network,
-            pool=addresses,
-            nat_addresses=outer,
-            entrances=(),
-            exit=exits.get(name),
-        )
-        entrances = (*_nat_entrances(topology, router, model), *_ipv6_entrances(topology, router, model))
-        models.append(model._replace(entrances=entrances))
-    return tuple(models)
+    return tuple(_model_router(topology, name, exits.get(name)) for name in topology.routers)
+
+
+def _model_router(topology: Topology, name: str, host_exit: Exit | None) -> RouterModel:
+    router = topology.routers[name]
+    table = _routing_table(topology, router)
+    pool = pool_range(router.nat) if router.nat else None
+    by_network: dict[str, Ranges] = {}
+    for hop, destinations in table.items():
+        by_network[hop.network] = by_network.get(hop.network, NOTHING) | destinations
+    model = RouterModel(
+        name=name,
+        networks=router.networks,
+        outside=router.outside or "",
+        table=table,
+        by_network=by_network,
+        pool=Ranges((pool.first, pool.last + 1)) if pool else NOTHING,
+        nat_addresses=Ranges.of((first, last + 1) for (first, last), _ in outer_ranges(router)),
+        entrances=(),  # They are derived from the other fields below.
+        exit=host_exit,
+    )
+    entrances = (*_nat_entrances(topology, router, model), *_ipv6_entrances(topology, router, model))
+    return model._replace(entrances=entrances)
 
 
 def nat_targets(topology: Topology) -> frozenset[Label]:
@@ -112,6 +118,7 @@ def nat_targets(topology: Topology) -> frozenset[Label]:
 
 
 def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:
+    """Return the destinations for which each hop has the longest matching prefix."""
     networks = {name: topology.networks[name] for name in router.networks}
     routes = []
     for name, declared in networks.items():
@@ -123,31 +130,44 @@ def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:
         network = next_hop_network(topology, router, route)
         if network:
             routes.append((subnets([route.to]), Hop(network, parse_address(route.via))))
-    usable = ROUTABLE - single_addresses(text for network in networks.values() for text in network.gateway)
-    return {hop: some & usable for hop, some in longest_matches(routes).items()}
+    usable = ROUTABLE - _gateway_addresses(topology, router)
+    return {hop: destinations & usable for hop, destinations in longest_matches(routes).items()}
+
+
+def _gateway_addresses(topology: Topology, router: Router) -> Ranges:
+    return single_addresses(text for name in router.networks for text in topology.networks[name].gateway)
 
 
 def _nat_entrances(topology: Topology, router: Router, model: RouterModel) -> Iterator[Entrance]:
-    gateways = single_addresses(text for name in router.networks for text in topology.networks[name].gateway)
+    """Yield an entrance for each floating IP, and for each target of each port forward."""
+    gateways = _gateway_addresses(topology, router)
     inside = Ranges.union((gateways, *map(model.routed_into, router.networks)))
     sources = (ROUTABLE & VERSIONS[4]) - inside
 
-    def enter(entity: str, address: int, some: Ranges, text: str) -> Entrance:
-        name, port = split_port(topology, text)
-        found = target(topology, router, text)
-        vm = interface_label(name) if parse_reference(name) else None
-        inner = Ranges.one(found.address) if found else NOTHING
-        return Entrance(entity, sources, Ranges.one(address), some, inner, vm, port)
+    def build_entrance(entity: str, outer_address: int, accepted: Ranges, target_text: str) -> Entrance:
+        target_name, target_port = split_port(topology, target_text)
+        resolved = target(topology, router, target_text)
+        return Entrance(
+            entity=entity,
+            sources=sources,
+            addresses=Ranges.one(outer_address),
+            services=accepted,
+            target=Ranges.one(resolved.address) if resolved else NOTHING,
+            vm=interface_label(target_name) if parse_reference(target_name) else None,
+            port=target_port,
+        )
 
     for number, (address, text) in enumerate(router.floating.items(), 1):
         entity = Section.ROUTERS.part(model.name, "floating", number)
-        yield enter(entity, parse_address(address), OF_VERSION[4], text)._replace(is_floating=True)
+        entrance = build_entrance(entity, parse_address(address), OF_VERSION[4], text)
+        yield entrance._replace(is_floating=True)
     for number, forward in enumerate(router.forwards, 1):
         entity = Section.ROUTERS.part(model.name, "forwards", number)
-        outer = forward_address(router, forward) or 0
-        is_on_host = model.exit is not None and outer in model.pool
+        outer_address = forward_address(router, forward) or 0
+        is_on_host = model.exit is not None and outer_address in model.pool
+        forwarded = services(forward.protocol, [forward.port], version=4)
         for text in forward.to:
-            entrance = enter(entity, outer, services(forward.protocol, [forward.port], 4), text)
+            entrance = build_entrance(entity, outer_address, forwarded, text)
             yield entrance._replace(is_on_host=is_on_host)
 
 
@@ -157,10 +177,11 @@ def _ipv6_entrances(topology: Topology, router: Router, model: RouterModel) -> I
     if model.exit is not None and model.exit.unique_local:
         # The exit host forwards nothing to these prefixes, but its own programs reach them.
         hidden = subnets(model.exit.unique_local)
-        yield Entrance(entity, exit_host_addresses(model.exit) & VERSIONS[6], hidden, OF_VERSION[6])
+        exit_host = exit_host_addresses(model.exit) & VERSIONS[6]
+        yield Entrance(entity, sources=exit_host, addresses=hidden, services=OF_VERSION[6])
         prefixes -= hidden
     if prefixes:
-        yield Entrance(entity, ROUTABLE & VERSIONS[6], prefixes, OF_VERSION[6])
+        yield Entrance(entity, sources=ROUTABLE & VERSIONS[6], addresses=prefixes, services=OF_VERSION[6])
 
 
 def exit_host_addresses(found: Exit) -> Ranges:

@@ -107,10 +107,16 @@ def _port(topology: Topology, network: str, settings: Interface | PortGroup, *, 
     allowed = subnets(pair.ip for pair in settings.allowed if pair.ip) if settings.allowed else NOTHING
     # Without port security, an endpoint can claim any address of its network from its neighbours.
     claimed = NOTHING if settings.port_security else subnets(topology.networks[network].subnets)
+    if has_address:
+        forged = allowed if settings.port_security else EVERY_ADDRESS
+        accepted = allowed | claimed
+    else:  # The file does not say which addresses the station uses, so it may use any.
+        forged = EVERY_ADDRESS
+        accepted = EVERY_ADDRESS - MULTICAST
     return Port(
         network,
-        forged=allowed if settings.port_security and has_address else EVERY_ADDRESS,
-        accepted=allowed | claimed if has_address else EVERY_ADDRESS - MULTICAST,
+        forged=forged,
+        accepted=accepted,
         resolved=allowed,
         has_address=has_address,
         has_any_mac=not settings.port_security,
@@ -126,33 +132,37 @@ def declared_stations(topology: Topology) -> tuple[Station, ...]:
     linux_bridges = {name for name, node in topology.nodes.items() if only_network(node)}
     controlled = controlled_ends(topology)
     stations = []
-    endpoints = {name: node for name, node in topology.nodes.items() if isinstance(node, (Namespace, Vm))}
-    for name, node in endpoints.items():
+    for name, node in topology.nodes.items():
+        if not isinstance(node, (Namespace, Vm)):
+            continue
         for nic, interface in node.interfaces.items():
             end = f"{name}:{nic}"
-            network = interface.network
-            is_unfiltered = interface.bypass or attached.get(network, {}).get(end) in linux_bridges
-            parent = base_of(nic) if tag_of(nic) else ""
-            is_on_trunk = parent in node.interfaces and node.interfaces[parent].trunk
-            port = _port(
-                topology, network, _UNFILTERED if is_unfiltered else interface, has_address=bool(interface.ip)
+            switch = attached.get(interface.network, {}).get(end)
+            is_unfiltered = interface.bypass or switch in linux_bridges
+            settings = _UNFILTERED if is_unfiltered else interface
+            station = Station(
+                name=end,
+                node=name,
+                entity=Section.INTERFACES.id(end),
+                port=_port(topology, interface.network, settings, has_address=bool(interface.ip)),
+                addresses=single_addresses(interface.ip),
+                labels=_declared_labels(topology, name, node, nic),
+                trunk_labels=_trunk_labels(topology, name, node, nic),
+                acls=() if is_unfiltered else interface.enforced_acls,
+                is_audited=interface.audit,
+                bypasses=interface.bypass,
+                controlled_bridge=controlled.get(end, ""),
             )
-            stations.append(
-                Station(
-                    end,
-                    name,
-                    Section.INTERFACES.id(end),
-                    port,
-                    single_addresses(interface.ip),
-                    _declared_labels(topology, name, node, nic),
-                    _declared_labels(topology, name, node, parent) if is_on_trunk else frozenset(),
-                    acls=() if is_unfiltered else interface.enforced_acls,
-                    is_audited=interface.audit,
-                    bypasses=interface.bypass,
-                    controlled_bridge=controlled.get(end, ""),
-                )
-            )
+            stations.append(station)
     return tuple(stations)
+
+
+def _trunk_labels(topology: Topology, name: str, node: Namespace | Vm, nic: str) -> frozenset[Label]:
+    """Return the labels of the trunk that carries a VLAN interface, such as eth0 for eth0.10."""
+    parent = base_of(nic) if tag_of(nic) else ""
+    if parent in node.interfaces and node.interfaces[parent].trunk:
+        return _declared_labels(topology, name, node, parent)
+    return frozenset()
 
 
 def _declared_labels(topology: Topology, name: str, node: Namespace | Vm, nic: str) -> frozenset[Label]:
@@ -164,7 +174,7 @@ def _declared_labels(topology: Topology, name: str, node: Namespace | Vm, nic: s
         labels.append(("portgroup", f"{interface.network}/{interface.portgroup}"))
         domain = interface.held_name
     if domain:
-        macs = ("", topology.endpoint_mac(end))
+        macs = ("", topology.endpoint_mac(end))  # A reference can name the VM with or without a MAC address.
         labels += (_vm_label(VmName(interface.network, domain, mac)) for mac in macs)
     return network_labels(topology, interface.network).union(labels)
 
@@ -192,7 +202,9 @@ def joining_addresses(topology: Topology) -> Mapping[str, Ranges]:
     for name, network in topology.networks.items():
         if network.libvirt:
             spans = blocked_addresses(topology, name, map(ip_network, network.subnets)).spans
-            blocked = Ranges.of((number_of(v, first), number_of(v, last) + 1) for v, first, last in spans)
+            blocked = Ranges.of(
+                (number_of(version, first), number_of(version, last) + 1) for version, first, last in spans
+            )
             addresses[name] = subnets(network.subnets) - blocked - declared_addresses(topology)[name]
     return addresses
 
@@ -207,11 +219,12 @@ def mentioned_vms(topology: Topology) -> frozenset[str]:
 
 def stand_ins(topology: Topology, references: frozenset[str], work: Work) -> tuple[Station, ...]:
     """Return a station for an unnamed VM in each port group, and for each VM name in each port group."""
-    names = Counter(text.partition("/")[0] for text in references)
-    for name in joining_addresses(topology):
-        groups = topology.networks[name].portgroups.values()
-        sizes = (len(topology.networks) if group.trunk else 1 for group in groups)
-        work.spend(4 * (1 + names[name]) * (1 + sum(sizes)))
+    # Charge an estimate of the number of stations first, so that a huge file fails before they are built.
+    named_vms = Counter(text.partition("/")[0] for text in references)
+    for network in joining_addresses(topology):
+        groups = topology.networks[network].portgroups.values()
+        stations_per_vm = 1 + sum(len(topology.networks) if group.trunk else 1 for group in groups)
+        work.spend(4 * (1 + named_vms[network]) * stations_per_vm)
     return _stand_ins(topology, references)
 
 
@@ -230,38 +243,51 @@ def _stand_ins(topology: Topology, references: frozenset[str]) -> tuple[Station,
 def _in_port_group(
     topology: Topology, network: str, group: str, names: Iterable[VmName | None]
 ) -> Iterator[Station]:
+    """Yield the stand-ins of a port group. None among the names stands for a VM that nothing refers to."""
     declared = topology.networks[network]
     settings = declared.portgroups.get(group) or PortGroup()
     port = _port(topology, network, settings, has_address=bool(declared.subnets))
-    common = network_labels(topology, network) | {("portgroup", f"{network}/{group}")}
+    group_labels = network_labels(topology, network) | {("portgroup", f"{network}/{group}")}
     entity = Section.NETWORKS.part(network, group)
-    vlans = {}
-    if settings.trunk:
-        for other, carried in topology.networks.items():
-            if other != network and carried.tenant == declared.tenant and carried.vlan is not None:
-                vlans[other] = _port(topology, other, _UNFILTERED, has_address=False)
+    vlan_ports = _vlan_ports(topology, network) if settings.trunk else {}
     for name in names:
         if name:
-            labels = common | {_vm_label(name), _vm_label(name._replace(mac=""))}
+            labels = group_labels | {_vm_label(name), _vm_label(name._replace(mac=""))}
             node = f"{network}/{name.domain_name}"
             title = f"VM {node} in port group {network}/{group}"
         else:
-            labels = common
+            labels = group_labels
             node = ""
             title = f"a VM in port group {network}/{group}"
-        addresses = joining_addresses(topology)[network]
         yield Station(
-            title,
-            node,
-            entity,
-            port,
-            addresses,
-            labels,
+            name=title,
+            node=node,
+            entity=entity,
+            port=port,
+            addresses=joining_addresses(topology)[network],
+            labels=labels,
             acls=() if settings.audit else settings.acls,
             is_stand_in=True,
             is_audited=settings.audit,
         )
-        for other, vlan_port in vlans.items():
-            own = network_labels(topology, other)
-            on_trunk = f"{title} (on its VLAN of network {other})"
-            yield Station(on_trunk, node, entity, vlan_port, NOTHING, own, labels, is_stand_in=True)
+        for vlan_network, vlan_port in vlan_ports.items():
+            yield Station(
+                name=f"{title} (on its VLAN of network {vlan_network})",
+                node=node,
+                entity=entity,
+                port=vlan_port,
+                addresses=NOTHING,
+                labels=network_labels(topology, vlan_network),
+                trunk_labels=labels,
+                is_stand_in=True,
+            )
+
+
+def _vlan_ports(topology: Topology, network: str) -> dict[str, Port]:
+    """Return the ports that a trunk in `network` has in its tenant's other networks with a VLAN."""
+    tenant = topology.networks[network].tenant
+    return {
+        name: _port(topology, name, _UNFILTERED, has_address=False)
+        for name, carried in topology.networks.items()
+        if name != network and carried.tenant == tenant and carried.vlan is not None
+    }

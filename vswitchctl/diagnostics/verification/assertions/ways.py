@@ -1,4 +1,9 @@
-"""List the ways by which packets can travel from one party to another, regardless of ACLs."""
+"""List the ways by which packets can travel from one party to another, regardless of ACLs.
+
+A *way* is a set of packets that take the same path. It stays on the link, crosses a router, or passes an
+*entrance*, which is a floating IP, a port forward or a routed IPv6 prefix. A *relayed* way leaves the
+topology through an uplink, and an outside router or an exit host sends it back in.
+"""
 
 from __future__ import annotations
 
@@ -91,14 +96,21 @@ class Way(NamedTuple):
 
     def before_nat(self, received: Ranges) -> Ranges:
         """Return the services that a sender must use so that one of `received` arrives."""
-        return self.services & (whole_protocols(received & self._inside()) if self.port else received)
+        if not self.port:
+            return self.services & received
+        return self.services & whole_protocols(received & self._inside())
 
     def after_nat(self, sent: Ranges) -> Ranges:
+        """Return the services that arrive if the sender uses those of `sent`."""
         sent &= self.services
-        return whole_protocols(sent) & self._inside() if self.port else sent
+        if not self.port:
+            return sent
+        return whole_protocols(sent) & self._inside()
 
     def _inside(self) -> Ranges:
-        return services(Packet.of(self.services.edges[0]).protocol, [self.port], 4)
+        """Return the service to which a port forward translates. All its services have one protocol."""
+        protocol = Packet.of(self.services.edges[0]).protocol
+        return services(protocol, [self.port], version=4)
 
     def by_pool_address(self, work: Work, *, samples: bool) -> Iterator[Way]:
         """Split the way by the address of the NAT pool. `samples` keeps only some sources for each."""
@@ -133,6 +145,7 @@ class _NetworkAddresses(NamedTuple):
 def _network_addresses(topology: Topology) -> Mapping[str, _NetworkAddresses]:
     found = {}
     for name, network in topology.networks.items():
+        # The last address of an IPv4 subnet is its broadcast address, except in a /31 or a /32.
         ipv4 = [subnets([text]).edges for text in network.subnets if ":" not in text]
         broadcasts = Ranges.of((stop - 1, stop) for start, stop in ipv4 if stop - start > 2)
         found[name] = _NetworkAddresses(subnets(routed_subnets(network)), MULTICAST | broadcasts)
@@ -186,9 +199,12 @@ class Ways:
         if router is None:
             return NOTHING
         if receiver not in self._delivered:
-            hops = (hop for hop in router.table if hop.network == receiver.port.network)
-            legs = (_Leg(Way(NOTHING, router.table[hop], NOTHING), hop) for hop in hops)
-            self._delivered[receiver] = Ranges.union(_delivered(leg, receiver) for leg in legs)
+            delivered = []
+            for hop, destinations in router.table.items():
+                if hop.network == receiver.port.network:
+                    way = Way(sources=NOTHING, destinations=destinations, services=NOTHING)
+                    delivered.append(_delivered(_Leg(way, hop), receiver))
+            self._delivered[receiver] = Ranges.union(delivered)
         return self._delivered[receiver]
 
     def has_exit_host(self, network: str) -> bool:
@@ -206,6 +222,7 @@ class Ways:
         return is_inside or (self._is_open(source) and self._is_open(to))
 
     def _is_open(self, network: str) -> bool:
+        """Check whether packets can enter or leave a network, other than from its router's inside."""
         router = self._router_of.get(network)
         if router is None:
             return network in self._routed_lans or any(other.outside == network for other in self._routers)
@@ -216,9 +233,11 @@ class Ways:
         network = sender.port.network
         sources = [sender.port.forged, OWN_LINK_LOCAL, self.outer_addresses(network)]
         router = self._router_of.get(network)
-        found = self._exits.get(router.outside if router else network)
-        if found:
-            sources.append(EVERY_ADDRESS if len(self._routed_lans) > 1 else exit_host_addresses(found))
+        host_exit = self._exits.get(router.outside if router else network)
+        if host_exit:
+            # The exit host masquerades. Towards another LAN, it uses an address that the file lacks.
+            has_other_lans = len(self._routed_lans) > 1
+            sources.append(EVERY_ADDRESS if has_other_lans else exit_host_addresses(host_exit))
         return Ranges.union((sender.addresses, *sources))
 
     def between(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
@@ -236,16 +255,25 @@ class Ways:
         if sender.port.network == receiver.port.network:
             yield from self._on_link(sender, receiver)
         legs = self._legs_of(sender)
+        yield from self._through_router(legs, receiver)
+        yield from self._through_entrances(legs, receiver)
+
+    def _through_router(self, legs: Mapping[str, list[_Leg]], receiver: Terminal) -> Iterator[Way]:
+        """Yield the ways on which the sender's router delivers the packets itself."""
         for leg in legs.get(receiver.port.network, ()):
             self._work.spend()
             delivered = _delivered(leg, receiver) if leg.router else NOTHING
             if delivered:
                 yield leg.way._replace(destinations=delivered)
+
+    def _through_entrances(self, legs: Mapping[str, list[_Leg]], receiver: Terminal) -> Iterator[Way]:
+        """Yield the ways that reach the outside network of the receiver's router, and enter it there."""
         router = self._router_of.get(receiver.port.network)
         if router is None or router.outside not in legs:
             return
         for inner in self._entrances_to(router, receiver):
-            for leg in legs[inner.networks[0]]:
+            outside_network = inner.networks[0]
+            for leg in legs[outside_network]:
                 self._work.spend()
                 if leg.router is None:
                     yield from _joined(leg.way, inner)
@@ -256,11 +284,13 @@ class Ways:
         sources = sender.addresses | sender.port.forged | OWN_LINK_LOCAL
         unicast = receiver.addresses | receiver.port.accepted | LINK_LOCAL
         multicast = self.multicast_addresses(sender.port.network)
-        for destinations, ignored in ((unicast, NOTHING), (multicast, TCP)):
+        networks = (sender.port.network,)
+        for destinations, is_unicast in ((unicast, True), (multicast, False)):
+            impossible = NOTHING if is_unicast else TCP  # TCP has no multicast.
             for version, addresses in VERSIONS.items():
-                way = Way(sources & addresses, destinations & addresses, OF_VERSION[version] - ignored)
+                way = Way(sources & addresses, destinations & addresses, OF_VERSION[version] - impossible)
                 if way.sources and way.destinations:
-                    yield way._replace(networks=(sender.port.network,), is_certain=not ignored)
+                    yield way._replace(networks=networks, is_certain=is_unicast)
 
     def _legs_of(self, sender: Terminal) -> dict[str, list[_Leg]]:
         """Return the packets that a sender can get into each network, without passing an entrance."""
@@ -283,52 +313,62 @@ class Ways:
         return self._legs[sender]
 
     def _routed(self, sender: Terminal, sent: Way, router: RouterModel) -> Iterator[_Leg]:
+        """Split the packets that a sender gives to its router by the hop to which the router sends them."""
         entity = Section.ROUTERS.id(router.name)
         network = sender.port.network
         returns = router.routed_into(network) if sender.port.is_uplink else self.delivered_to(sender)
         for hop, destinations in router.table.items():
             way = sent._replace(destinations=sent.destinations & destinations, entity=entity)
-            if way.destinations and hop.network != router.outside:
-                way = way._replace(returns=returns, networks=(network, hop.network))
-                yield _Leg(way, hop, router)
-            elif way.destinations:
-                for left in self._leaving(sender, way._replace(networks=(hop.network,)), router):
-                    if left.sources:
-                        yield _Leg(left, hop, router)
+            if not way.destinations:
+                continue
+            if hop.network == router.outside:
+                for leaving in self._leaving(sender, way._replace(networks=(hop.network,)), router):
+                    if leaving.sources:
+                        yield _Leg(leaving, hop, router)
+            else:
+                yield _Leg(way._replace(returns=returns, networks=(network, hop.network)), hop, router)
 
     def _leaving(self, sender: Terminal, way: Way, router: RouterModel) -> Iterator[Way]:
         """Split the packets for the outside network by the source address with which they get there."""
-        if way.sources & VERSIONS[6]:
-            if router.exit is None:
-                yield way
-            else:  # The exit host's guard passes only the router's own prefixes.
-                for prefixes in (router.exit.public, router.exit.unique_local):
-                    yield way._replace(sources=way.sources & subnets(prefixes))
-            return
+        if not way.sources & VERSIONS[6]:
+            yield from self._after_source_nat(sender, way, router)
+        elif router.exit is None:
+            yield way
+        else:  # The exit host's guard passes only the router's own prefixes.
+            for prefixes in (router.exit.public, router.exit.unique_local):
+                yield way._replace(sources=way.sources & subnets(prefixes))
+
+    def _after_source_nat(self, sender: Terminal, way: Way, router: RouterModel) -> Iterator[Way]:
+        """Yield the IPv4 packets that leave with each floating IP, and then those that use the pool."""
         self._work.spend(len(router.entrances) // 8)
-        rest = way.sources
-        doubtful = NOTHING
+        without_floating_ip = way.sources
+        maybe_pooled = NOTHING
         for entrance in router.entrances:
             if not entrance.is_floating:
                 continue
-            if entrance.target and not way.sources & entrance.target:
-                continue
-            floating = way._replace(seen=entrance.addresses)
             if entrance.target:
-                yield floating._replace(sources=way.sources & entrance.target)
-                rest -= entrance.target
-            elif entrance.vm:
+                sources = way.sources & entrance.target
+                if sources:
+                    yield way._replace(sources=sources, seen=entrance.addresses)
+                    without_floating_ip -= entrance.target
+            elif entrance.vm:  # The VM has not joined, so its address is still unknown.
+                floating = way._replace(seen=entrance.addresses)
                 if entrance.vm in sender.vms:
                     yield floating._replace(sources=way.sources & sender.addresses)
-                    doubtful = way.sources & sender.addresses  # A second NIC of the VM uses the pool.
-                _, reference = entrance.vm
-                network = reference.partition("/")[0]
-                joining = joining_addresses(self._topology).get(network, NOTHING)
-                yield floating._replace(sources=way.sources & sender.port.forged & joining, is_certain=False)
+                    maybe_pooled = way.sources & sender.addresses  # A second NIC of the VM uses the pool.
+                forged = way.sources & sender.port.forged & self._possible_addresses_of(entrance.vm)
+                yield floating._replace(sources=forged, is_certain=False)
         if router.pool:
-            pool = Range(router.pool.edges[0], router.pool.edges[1] - 1)
-            yield way._replace(sources=rest - doubtful, seen=router.pool, pool=pool)
-            yield way._replace(sources=doubtful, seen=router.pool, pool=pool, is_certain=False)
+            first, stop = router.pool.edges
+            pooled = way._replace(seen=router.pool, pool=Range(first, stop - 1))
+            yield pooled._replace(sources=without_floating_ip - maybe_pooled)
+            yield pooled._replace(sources=maybe_pooled, is_certain=False)
+
+    def _possible_addresses_of(self, vm: Label) -> Ranges:
+        """Return the addresses that a VM, which is named as NETWORK/DOMAIN, could get when it joins."""
+        _, reference = vm
+        network, _, _ = reference.partition("/")
+        return joining_addresses(self._topology).get(network, NOTHING)
 
     def _entrances_to(self, router: RouterModel, receiver: Terminal) -> list[Way]:
         """Return the ways from a router's outside network to a receiver behind it."""
@@ -342,10 +382,10 @@ class Ways:
                     continue
                 is_translated = entrance.target is not None
                 way = Way(
-                    entrance.sources,
-                    entrance.addresses if is_translated else targets,
-                    entrance.services,
-                    entrance.entity,
+                    sources=entrance.sources,
+                    destinations=entrance.addresses if is_translated else targets,
+                    services=entrance.services,
+                    entity=entrance.entity,
                     targets=targets if is_translated else None,
                     port=entrance.port,
                     returns=router.routed_into(router.outside),
@@ -358,11 +398,7 @@ class Ways:
 
     def _relayed(self, leg: _Leg, lan: Port, receiver: Terminal) -> Iterator[Way]:
         """Yield the ways on which a router outside the topology, or an exit host, sends the packets back."""
-        leaving = (
-            _delivered(leg, Terminal(lan, NOTHING)) if leg.router else leg.way.destinations & lan.accepted
-        )
-        if leg.router and leg.hop.via is not None and leg.hop.via in lan.hops:
-            leaving |= leg.way.destinations & receiver.addresses  # The next hop is on the receiver's LAN.
+        leaving = _destinations_behind_uplink(leg, lan, receiver)
         sent = leg.way._replace(destinations=leaving - exit_only_addresses(self._topology))
         if not sent.destinations:
             return
@@ -390,6 +426,7 @@ class Ways:
         return self._exits[left].host == self._exits[entered].host
 
     def _inbound_ways(self, receiver: Terminal) -> list[tuple[str, Way]]:
+        """Return the ways from the routed LANs to a receiver, each with the network where it begins."""
         if receiver not in self._inbound:
             inbound = []
             for network, port in self._routed_lans.items():
@@ -403,15 +440,30 @@ class Ways:
 
     def _through_exit_hosts(self, way: Way, lan: Port, network: str, *, is_on_host: bool) -> Way:
         """Return the way with the source that its exit host gives it, for packets that enter `network`."""
-        left = self._exits.get(lan.network)
-        entered = self._exits.get(network)
-        if left is None:
+        exit_left = self._exits.get(lan.network)
+        exit_entered = self._exits.get(network)
+        if exit_left is None:
             return way
-        is_masqueraded = bool((way.seen or way.sources) & subnets(left.private))
-        version = VERSIONS[4] if way.sources & VERSIONS[4] else VERSIONS[6]
-        if entered is not None and entered.host == left.host and (is_masqueraded or is_on_host):
-            return way._replace(seen=exit_host_addresses(entered) & version, pool=None)
-        return way._replace(seen=lan.accepted & version, pool=None) if is_masqueraded else way
+        arriving_sources = way.seen or way.sources
+        is_masqueraded = bool(arriving_sources & subnets(exit_left.private))
+        of_version = VERSIONS[4] if way.sources & VERSIONS[4] else VERSIONS[6]
+        if exit_entered is not None and exit_entered.host == exit_left.host:
+            if is_masqueraded or is_on_host:
+                return way._replace(seen=exit_host_addresses(exit_entered) & of_version, pool=None)
+            return way
+        if is_masqueraded:  # The file lacks the host's outer address, so it may be any outside one.
+            return way._replace(seen=lan.accepted & of_version, pool=None)
+        return way
+
+
+def _destinations_behind_uplink(leg: _Leg, lan: Port, receiver: Terminal) -> Ranges:
+    """Return the destinations for which the packets of a leg leave through the uplink of a LAN."""
+    if leg.router is None:
+        return leg.way.destinations & lan.accepted
+    leaving = _delivered(leg, Terminal(lan, NOTHING))
+    if leg.hop.via is not None and leg.hop.via in lan.hops:
+        leaving |= leg.way.destinations & receiver.addresses  # The next hop is on the receiver's LAN.
+    return leaving
 
 
 def _delivered(leg: _Leg, receiver: Terminal) -> Ranges:
@@ -421,31 +473,45 @@ def _delivered(leg: _Leg, receiver: Terminal) -> Ranges:
     if port.network != hop.network:
         return NOTHING
     if hop.via is not None:
-        return (
-            leg.way.destinations & (receiver.addresses | port.accepted) if hop.via in port.hops else NOTHING
-        )
+        if hop.via not in port.hops:
+            return NOTHING
+        return leg.way.destinations & (receiver.addresses | port.accepted)
     # After NAT, a router also finds the undeclared neighbours, or leaves them to its next hop.
     finds_all = leg.way.seen is not None and (port.is_uplink or port.hops or not port.has_address)
-    return leg.way.destinations & (receiver.addresses | (port.accepted if finds_all else port.resolved))
+    additional = port.accepted if finds_all else port.resolved
+    return leg.way.destinations & (receiver.addresses | additional)
 
 
 def _entrance_targets(entrance: Entrance, receiver: Terminal) -> Ranges:
     """Return the addresses to which an entrance leads, which depend on the receiver if it names a VM."""
     if entrance.target is None:
         return entrance.addresses
-    own = receiver.addresses & VERSIONS[4] if entrance.vm in receiver.vms else NOTHING
-    return entrance.target or own
+    if entrance.target:
+        return entrance.target
+    # The target is a VM that has not joined, so it may get any address of its stand-in.
+    if entrance.vm in receiver.vms:
+        return receiver.addresses & VERSIONS[4]
+    return NOTHING
 
 
 def _joined(first: Way, second: Way) -> Iterator[Way]:
     """Yield the way of the packets that take `first` and then `second`, if there are any."""
+    # `second` must accept the source that arrives there, which is `seen` if `first` translates it.
+    if first.seen is None:
+        sources = first.sources & second.sources
+        seen = None
+    else:
+        sources = first.sources
+        seen = first.seen & second.sources
+        if not seen:
+            return
     way = second._replace(
-        sources=first.sources & second.sources if first.seen is None else first.sources,
+        sources=sources,
         destinations=first.destinations & second.destinations,
         services=first.services & second.services,
-        seen=first.seen and first.seen & second.sources,
+        seen=seen,
         pool=first.pool,
         is_certain=first.is_certain,
     )
-    if way.sources and way.destinations and way.services and (first.seen is None or way.seen):
+    if way.sources and way.destinations and way.services:
         yield way
