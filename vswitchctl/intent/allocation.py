@@ -131,25 +131,28 @@ def _allocate(
             numbers[name] = number
             used.add(users[name], number)
     former = {number for number in kept.values() if number in pool.numbers}
-
-    def free_numbers(host: str) -> Iterator[int]:
-        fresh = (number for number in pool.numbers if number not in former)
-        candidates = chain(fresh, sorted(former))
-        return (number for number in candidates if number not in held and used.is_free(host, number))
-
-    free = dict[str, Iterator[int]]()
+    free_by_host = dict[str, Iterator[int]]()
     for name in chain(everywhere, local):
         if name in numbers:
             continue
         host = users[name]
-        if host not in free:
-            free[host] = free_numbers(host)
-        new_number = next(free[host], None)
+        if host not in free_by_host:
+            free_by_host[host] = _free_numbers(pool, host, used, held, former)
+        new_number = next(free_by_host[host], None)
         if new_number is None:
             raise NoNumberLeft(pool.message.format(name), pool.remedy)
         numbers[name] = new_number
         used.add(host, new_number)
     return {name: numbers[name] for name in users}
+
+
+def _free_numbers(
+    pool: _Pool, host: str, used: _UsedNumbers, held: Collection[int], former: set[int]
+) -> Iterator[int]:
+    """Yield the free numbers of a host, with those in `former` last. `used` may grow between two numbers."""
+    fresh = (number for number in pool.numbers if number not in former)
+    candidates = chain(fresh, sorted(former))
+    return (number for number in candidates if number not in held and used.is_free(host, number))
 
 
 def allocate_tags(topology: Topology, kept: Mapping[str, int], held: Collection[int] = ()) -> dict[str, int]:
@@ -329,18 +332,25 @@ def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:
             yield ResourceClaim(name, f"dev:{host.underlay}", Section.HOSTS.id(name))
 
 
-_NodeResources = list[tuple[str, str, EntityId, bool]]
+class _NodeResource(NamedTuple):
+    node: str
+    resource: str
+    entity: EntityId
+    is_vm: bool
+
+
+_NodeResources = list[_NodeResource]
 
 
 @derived_index("nodes")
 def _resources_of_nodes(_: Topology, appended: Appended[_NodeResources]) -> _NodeResources:
-    """Return (node, resource, ID of the node, whether it is a VM) for each resource of a node."""
+    """Return the resources of all nodes. If nodes were only appended, extend the earlier result."""
     resources = list(appended.earlier or [])
     for name, node in appended.entries:
         is_vm = type(node) is Vm
         if is_vm or not isinstance(node, Spanning):
             for resource in _node_resources(name, node):
-                resources.append((name, resource, Section.NODES.id(name), is_vm))
+                resources.append(_NodeResource(name, resource, Section.NODES.id(name), is_vm))
     return resources
 
 

@@ -89,34 +89,48 @@ def plan_adoption(rows: Rows, former: Collection[str], name: str) -> Adoption:
         if elements(row["hosts"]):
             listed = sorted(hosts.intersection(former))
             if name not in hosts and listed:
-                adoption.problems.append(
-                    f"topology '{topology}' does not run on this host, because it lists the host "
-                    f"'{listed[0]}', and this host is called '{name}'. Replace the name in the topology file "
-                    f"and apply the file, or add 'host = {listed[0]}' to the settings of a standalone host"
-                )
+                adoption.problems.append(_explain_listed_host(topology, listed[0], name))
             if home in former:
                 adoption.changes[TOPOLOGY.name, uuid] = {"home": name}
         elif home in former:
-            device_by_claim = {
-                claim_uuid: claims[claim_uuid]["device"]
-                for _, claim_uuid in elements(row["claims"])
-                if claims[claim_uuid]["host"] == home
-            }
+            device_by_claim = _claimed_devices(rows, row, home)
             devices = device_by_claim.values()
-            rivals = sorted(
-                {topology_by_device[device] for device in devices if device in topology_by_device}
-            )
+            rivals = {topology_by_device[device] for device in devices if device in topology_by_device}
             if rivals:
-                adoption.problems.append(
-                    f"topology '{topology}' does not run, because it was applied when this host was called "
-                    f"'{home}', and topology '{rivals[0]}' now has some of its devices or conntrack zones. "
-                    f"Apply the file of '{topology}' again, or destroy that topology"
-                )
+                adoption.problems.append(_explain_rival(topology, home, min(rivals)))
                 continue
+            # Record the devices, so that a later topology in this loop cannot take them too.
             topology_by_device |= dict.fromkeys(devices, topology)
             adoption.changes[TOPOLOGY.name, uuid] = {"home": name, "on": name}
-            adoption.changes |= {(CLAIM.name, claim_uuid): {"host": name} for claim_uuid in device_by_claim}
+            for claim_uuid in device_by_claim:
+                adoption.changes[CLAIM.name, claim_uuid] = {"host": name}
     return adoption
+
+
+def _claimed_devices(rows: Rows, topology: dict[str, Any], host: str) -> dict[str, str]:
+    """Map the UUID of each claim that a topology has on `host` to the claimed device."""
+    devices = {}
+    for _, uuid in elements(topology["claims"]):  # A reference has the form ['uuid', UUID].
+        claim = rows[CLAIM.name][uuid]
+        if claim["host"] == host:
+            devices[uuid] = claim["device"]
+    return devices
+
+
+def _explain_listed_host(topology: str, listed: str, name: str) -> str:
+    return (
+        f"topology '{topology}' does not run on this host, because it lists the host "
+        f"'{listed}', and this host is called '{name}'. Replace the name in the topology file "
+        f"and apply the file, or add 'host = {listed}' to the settings of a standalone host"
+    )
+
+
+def _explain_rival(topology: str, home: str, rival: str) -> str:
+    return (
+        f"topology '{topology}' does not run, because it was applied when this host was called "
+        f"'{home}', and topology '{rival}' now has some of its devices or conntrack zones. "
+        f"Apply the file of '{topology}' again, or destroy that topology"
+    )
 
 
 def retire_operations(rows: Rows, former: Collection[str]) -> Iterator[Operation]:

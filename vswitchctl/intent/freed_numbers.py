@@ -73,7 +73,10 @@ def read_freed(tables: Any) -> tuple[Freed, ...]:
 
 
 def freed_operations(tables: Any, before: Stored, owners: Owners, generation: int) -> list[Operation]:
-    """Return the operations that record the numbers which `generation` frees, and that delete old records."""
+    """Return the operations that record the numbers which `generation` frees, and that delete old records.
+
+    `owners` has the freed numbers. A record is old once no host lags behind it.
+    """
     operations: list[Operation] = [
         {"op": "delete", "table": FREED_NUMBERS, "where": [["_uuid", "==", ["uuid", str(row.uuid)]]]}
         for row, lagging in _with_lagging_hosts(tables)
@@ -82,7 +85,7 @@ def freed_operations(tables: Any, before: Stored, owners: Owners, generation: in
     name = before.topology.name
     if not owners:
         return operations
-    hosts = _registered(tables) & (before.hosts | reporting_hosts(tables, name))
+    hosts = _read_registered_hosts(tables) & (before.hosts | reporting_hosts(tables, name))
     if hosts:
         row = {
             "topology": name,
@@ -104,7 +107,7 @@ def _decode(key: str) -> Number:
     return Number(kind, int(value))
 
 
-def _registered(tables: Any) -> set[str]:
+def _read_registered_hosts(tables: Any) -> set[str]:
     return {row.name for row in tables[HOST].rows.values()}
 
 
@@ -112,12 +115,14 @@ def _with_lagging_hosts(tables: Any) -> Iterator[tuple[Any, tuple[str, ...]]]:
     """Yield each record of freed numbers, with the hosts that have neither caught up nor been forgotten."""
     rows = tables[FREED_NUMBERS].rows.values()
     if rows:
-        registered = _registered(tables)
+        registered = _read_registered_hosts(tables)
         progress = _read_progress(tables)
         for row in sorted(rows, key=lambda row: (row.topology, row.generation)):
             hosts = sorted(registered.intersection(row.hosts))
+            # A host without an entry has removed its part of the topology.
             involved = [host for host in hosts if (row.topology, host) in progress]
-            yield row, tuple(host for host in involved if progress[row.topology, host] < row.generation)
+            lagging = tuple(host for host in involved if progress[row.topology, host] < row.generation)
+            yield row, lagging
 
 
 def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
@@ -125,11 +130,13 @@ def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
 
     A host that has removed its part of a topology has no entry (see `await_removal`).
     """
-    hosts: dict[str, Collection[str]] = {row.name: row.on for row in tables[TOPOLOGY.name].rows.values()}
+    hosts_by_topology: dict[str, Collection[str]] = {
+        row.name: row.on for row in tables[TOPOLOGY.name].rows.values()
+    }
     progress = {}
-    for name, topology_hosts in hosts.items():
-        for host in topology_hosts:
-            progress[name, host] = 0
+    for name, hosts in hosts_by_topology.items():
+        for host in hosts:
+            progress[name, host] = 0  # The host's report, if there is one, replaces this value below.
     # After a reboot, a host may return to the last confirmed generation (see `saved_rows.py`).
     confirmed = {row.topology: row.back for row in tables[CONFIRMATION].rows.values()}
     for row in tables[APPLIED].rows.values():

@@ -116,6 +116,7 @@ def _old_sources(change: ChangeSet, before: Stored) -> dict[str, str]:
 def _reduced_form(
     change: ChangeSet, topology: Topology, sources: Mapping[str, str], ordered: Collection[str]
 ) -> Form:
+    """Return the form of only those settings and objects of `topology` that `change` touches."""
     empty = Topology(name=topology.name)
     settings = {key: getattr(topology, key) for key in change.settings}
     known_sources = {path: line for path, line in sources.items() if line}
@@ -125,13 +126,20 @@ def _reduced_form(
         if not entities:
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
-        only_changed = ChangeSet({section: changed}).applied(empty)
-        dumped = form_of(only_changed, {})["topology"].get(section, {})
+        dumped = _dump_entities(empty, section, changed)
         # To record the order of the objects, add each unchanged object with the dummy value True.
         # Dummy values are equal in the old and new version, so they never appear in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
-        form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
+        form["topology"][section] = placeholders | dumped
     return form
+
+
+def _dump_entities(empty: Topology, section: str, entities: dict[str, Any]) -> Form:
+    """Convert objects to plain dictionaries, by dumping a topology that contains only these objects."""
+    topology = ChangeSet({section: entities}).applied(empty)
+    dumped = form_of(topology, {})["topology"].get(section, {})
+    # Keep the given names, because a link's name may depend on the links that were left out.
+    return dict(zip(entities, dumped.values(), strict=True))
 
 
 def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
@@ -171,6 +179,7 @@ def _patch(merge: Form, order: Mapping[str, list[str]]) -> Patch:
 def _create_merge_patch(
     source: Mapping[str, Any], target: Mapping[str, Any], path: tuple[str, ...], order: dict[str, list[str]]
 ) -> Form:
+    """Return the merge patch for the dictionary at `path`, and add to `order` what the patch cannot say."""
     merge: Form = {key: None for key in source if key not in target}
     for key, value in target.items():
         old_value = source.get(key)
@@ -233,6 +242,7 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
     `old` and `new` must come from a call of `forms_of` with the same `ordered` argument.
     """
     patch = create_patch(new, old)
+    # In the other sections, the forms list only the changed objects, so their order is of no use.
     incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
     order = {path: names for path, names in patch.get("order", {}).items() if path not in incomplete}
     return _patch(patch["merge"], order)
@@ -247,8 +257,10 @@ def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> 
     if former_sources is None:  # The patch deletes all locations anyway.
         return former
     old_sources = _old_sources(change, before)
-    sources = {path: line or None for path, line in old_sources.items() if line != change.sources[path]}
-    merge = {**former["merge"], "sources": sources | former_sources}
+    # In a merge patch, None deletes a location that did not exist before the edit.
+    restored = {path: line or None for path, line in old_sources.items() if line != change.sources[path]}
+    # The entries of `former` win, because they lead to the older version.
+    merge = {**former["merge"], "sources": restored | former_sources}
     return {**former, "merge": merge}
 
 

@@ -2,6 +2,8 @@
 
 Two hosts must not allocate the same IP address at the same time. A transaction that adds an address therefore
 fails if another client has changed the topology or its NICs in the meantime.
+
+The table also holds notes, such as locks and records of which host owns a VM (see `joined_nic_notes.py`).
 """
 
 from __future__ import annotations
@@ -83,6 +85,7 @@ class JoinedNicsCommand(IntentCommand):
         self.has_quota = False
         """True if a member's filter enforces the quota of addresses on this host."""
         self.only_locks: Collection[Note] | None = None
+        """The locks that the command may acquire, or None for all."""
         self.missing_locks: list[Note] = []
         """The database locks that this command skipped. A later transaction must acquire them."""
 
@@ -90,16 +93,16 @@ class JoinedNicsCommand(IntentCommand):
     def done(self) -> bool:
         """Return whether this host's rows are up to date. The caller must hold the connection's lock."""
         notes = read_notes(self._replica.tables)
-        own = self._stored_rows()
+        recorded = self._stored_rows()
         desired = self._desired(notes)
-        return desired == own and self._desired_notes(desired, notes) == self._stored_notes(notes)
+        return desired == recorded and self._desired_notes(desired, notes) == self._stored_notes(notes)
 
     def run_idl(self, txn: Any) -> None:
         notes = read_notes(self._replica.tables)
-        own = self._stored_rows()
+        recorded = self._stored_rows()
         desired = self._desired(notes)
-        outdated = [member for key, member in own.items() if desired.get(key) != member]
-        fresh = [member for key, member in desired.items() if own.get(key) != member]
+        outdated = [member for key, member in recorded.items() if desired.get(key) != member]
+        fresh = [member for key, member in desired.items() if recorded.get(key) != member]
         # Start the transaction with OVSDB `wait` operations, which detect concurrent writes.
         # Use raw operations, because the ovs library sends changes to `Row` objects before any `wait`.
         for topology in sorted({member.topology for member in fresh if member.ip}):
@@ -115,35 +118,37 @@ class JoinedNicsCommand(IntentCommand):
             txn.add_op({"op": "insert", "table": MEMBER, "row": member._asdict()})
         self._write_notes(txn, self._stored_notes(notes), self._desired_notes(desired, notes))
 
-    def _write_notes(self, txn: Any, own: set[Note], desired: set[Note]) -> None:
-        for note in own - desired:
+    def _write_notes(self, txn: Any, recorded: set[Note], desired: set[Note]) -> None:
+        for note in recorded - desired:
             txn.add_op(note.deletion())
         # Do not release and reacquire the same database lock in one transaction.
         # ovsdb-server cannot delete and insert the same row UUID in one transaction.
-        released = {(note.topology, note.subject) for note in own - desired}
+        released = {(note.topology, note.subject) for note in recorded - desired}
         self.missing_locks = []
-        for note in sorted(desired - own):
+        for note in sorted(desired - recorded):
             postponed = self.only_locks is not None and note not in self.only_locks
-            if note.kind == LOCK and (postponed or (note.topology, note.subject) in released):
+            is_just_released = (note.topology, note.subject) in released
+            if note.kind == LOCK and (postponed or is_just_released):
                 self.missing_locks.append(note)
             else:
                 txn.add_op(note.insertion())
 
     def _stored_rows(self) -> Mapping[Key, JoinedNic]:
-        own = {}
+        recorded = {}
         for members in read_joined_nics(self._replica.tables).values():
             for member in members:
                 if member.host == self._host:
-                    own[member.domain, member.mac] = member
-        return own
+                    recorded[member.domain, member.mac] = member
+        return recorded
 
     def _stored_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
-        own = set[Note]()
+        recorded = set[Note]()
         for topology_notes in notes.values():
-            own.update(note for note in topology_notes.all if note.host == self._host)
-        return own
+            recorded.update(note for note in topology_notes.all if note.host == self._host)
+        return recorded
 
     def _desired(self, notes: Mapping[str, Notes]) -> Mapping[Key, JoinedNic]:
+        """Return the NIC rows that this host should have, by (domain, MAC address)."""
         reported = read_joined_nics(self._replica.tables)
         intent = self._replica.documents()
         zones = _used_zones(intent, reported) if self._nics else frozenset[int]()
@@ -151,7 +156,7 @@ class JoinedNicsCommand(IntentCommand):
         for name, nics in groupby(self._nics, key=attrgetter("topology")):
             if name in intent:
                 clock, now = self._clock()
-                rows, zones = _desired_rows(
+                rows, zones = _allocate_rows(
                     intent[name], reported.get(name, ()), notes.get(name, NO_NOTES), clock, now,
                     self._host, self.has_quota, frozenset(nics), frozenset(self._known), zones,
                 )  # fmt: skip
@@ -173,7 +178,7 @@ class JoinedNicsCommand(IntentCommand):
             if rows and len(stored.hosts) != 1:
                 clock, now = self._clock()
                 topology_notes = notes.get(name, NO_NOTES)
-                wanted |= _desired_notes(
+                wanted |= _derive_notes(
                     stored, frozenset(rows), topology_notes, clock, now, self._host, running
                 )
         return wanted
@@ -189,7 +194,7 @@ class JoinedNicsCommand(IntentCommand):
 
 
 @derived(*ALL_SECTIONS, stored=("document", "home", "meters"), versions=1, variants=1)
-def _desired_rows(
+def _allocate_rows(
     stored: Stored,
     reported: Sequence[JoinedNic],
     notes: Notes,
@@ -213,7 +218,7 @@ def _desired_rows(
 
 
 @derived("hosts", "nodes", stored=("home",), versions=1, variants=1)
-def _desired_notes(
+def _derive_notes(
     stored: Stored,
     rows: frozenset[JoinedNic],
     notes: Notes,

@@ -14,8 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby
-from operator import itemgetter
-from typing import Final
+from operator import attrgetter
+from typing import Final, NamedTuple
 
 from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION, Value
 from vswitchctl.model.entity_id import split_entity
@@ -132,20 +132,7 @@ def find_shifts(
     `current` holds the locations in the edited file, and `stored` holds the locations in the database. The
     line shifts let most rows keep their stored location.
     """
-    moved = defaultdict[str, list[tuple[str, int, int]]](list)
-    for entity, source in current.items():
-        old_source = stored.get(entity, source)
-        if old_source != source:
-            old_file, old_line = _file_and_line(old_source)
-            file, line = _file_and_line(source)
-            if file == old_file and line and old_line:
-                moved[split_entity(entity).section].append((file, old_line, line - old_line))
-    ranges_by_section = {}
-    for section, lines in moved.items():
-        ranges = tuple(_ranges(lines))
-        if ranges:
-            ranges_by_section[section] = ranges
-    shifts = LineShifts(ranges_by_section)
+    shifts = LineShifts(_find_moved_ranges(current, stored))
     if not shifts.ranges:
         return shifts, current
     # These rows must be rewritten, because the shifts do not lead to their current location.
@@ -157,14 +144,38 @@ def find_shifts(
     shifts = shifts.excepting(written)
     if len(shifts.exceptions) + sum(map(len, shifts.ranges.values())) > MAX_ENTRIES:
         return LineShifts(), current
-    return shifts, {entity: stored.get(entity, "") for entity in current} | written
+    unchanged = {entity: stored.get(entity, "") for entity in current}
+    return shifts, unchanged | written
 
 
-def _ranges(moved: list[tuple[str, int, int]]) -> Iterator[Range]:
-    """Merge moved lines into ranges. Each item of `moved` is (file, stored line number, offset)."""
-    file_and_distance = itemgetter(0, 2)
-    for (file, distance), group in groupby(sorted(moved), file_and_distance):
-        lines = [line for _, line, _ in group]
+class _MovedLine(NamedTuple):
+    file: str
+    stored_line: int
+    distance: int
+
+
+def _find_moved_ranges(current: Mapping[str, str], stored: Mapping[str, str]) -> dict[str, tuple[Range, ...]]:
+    """Return the ranges of lines that have moved within their file, for each section that has any."""
+    moved = defaultdict[str, list[_MovedLine]](list)
+    for entity, source in current.items():
+        old_source = stored.get(entity, source)
+        if old_source != source:
+            old_file, old_line = _file_and_line(old_source)
+            file, line = _file_and_line(source)
+            if file == old_file and line and old_line:
+                moved[split_entity(entity).section].append(_MovedLine(file, old_line, line - old_line))
+    ranges_by_section = {}
+    for section, lines in moved.items():
+        ranges = tuple(_ranges(lines))
+        if ranges:
+            ranges_by_section[section] = ranges
+    return ranges_by_section
+
+
+def _ranges(moved: list[_MovedLine]) -> Iterator[Range]:
+    """Merge consecutive lines that have moved by the same distance into ranges, and drop short ranges."""
+    for (file, distance), group in groupby(sorted(moved), attrgetter("file", "distance")):
+        lines = [line.stored_line for line in group]
         if len(lines) >= MIN_RANGE_SIZE:
             yield file, lines[0], lines[-1], distance
 

@@ -60,7 +60,10 @@ def read_joined_nics(tables: Any) -> Mapping[str, tuple[JoinedNic, ...]]:
 
 
 def decode_joined_nic(row: Any) -> JoinedNic | None:
-    """Return None for a VM ownership record, which has no network (see `joined_nic_notes.py`)."""
+    """Return the NIC in a row of table Member.
+
+    Return None for a row without a network, which is a VM ownership record (see `joined_nic_notes.py`).
+    """
     return JoinedNic(*[getattr(row, column) for column in JoinedNic._fields]) if row.network else None
 
 
@@ -116,7 +119,13 @@ def read_foreign_tunnel_reports(tables: Any, topologies: Mapping[str, Topology])
 
 def _judge_tunnel_reports(tables: Any, topologies: Mapping[str, Topology]) -> Iterator[tuple[Any, bool]]:
     """Yield each report of a failed tunnel, and whether its host manages one end of the tunnel."""
-    daemons_of = cache(lambda name: daemons(topologies[name]) if name in topologies else {})
+
+    @cache
+    def daemons_of(name: str) -> Mapping[str, str]:
+        return daemons(topologies[name]) if name in topologies else {}
+
     for row in tables[FAILED_TUNNEL].rows.values():
         managers = daemons_of(row.topology)
-        yield row, row.host in (managers.get(row.a), managers.get(row.b))
+        # The columns `a` and `b` name the bridges at the two ends of the tunnel.
+        manages_an_end = row.host in (managers.get(row.a), managers.get(row.b))
+        yield row, manages_an_end

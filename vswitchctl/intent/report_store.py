@@ -99,11 +99,13 @@ class ReportStore(IntentClient):
             intent = self._replica.intent()
             registered = {row.name for row in self._replica.hosts()}
             hosts = {name: daemons(intent[name].topology) for name, _, _ in failed if name in intent}
-        rows = [
-            {"topology": name, "a": a, "b": b}
-            for name, a, b in sorted(failed)
-            if name in hosts and {hosts[name].get(a), hosts[name].get(b)} <= registered
-        ]
+        rows = []
+        for name, bridge, other_bridge in sorted(failed):
+            if name not in hosts:
+                continue
+            end_hosts = {hosts[name].get(bridge), hosts[name].get(other_bridge)}
+            if end_hosts <= registered:
+                rows.append({"topology": name, "a": bridge, "b": other_bridge})
         self._replace_own_rows(FAILED_TUNNEL, rows)
 
     def foreign_tunnel_reports(self) -> list[TunnelReport]:
@@ -304,11 +306,12 @@ class ReportStore(IntentClient):
         last_seqno = None
 
         def have_changed() -> bool:
-            # The connection also wakes its waiters for messages that change no row.
             nonlocal last_seqno
-            previous = last_seqno
-            last_seqno = self._connection.idl.change_seqno
-            return last_seqno != previous and self._reports(topology) != seen
+            seqno = self._connection.idl.change_seqno
+            if seqno == last_seqno:  # The connection also wakes its waiters for messages that change no row.
+                return False
+            last_seqno = seqno
+            return self._reports(topology) != seen
 
         with self._connection.updated:
             self._connection.updated.wait_for(have_changed, timeout)

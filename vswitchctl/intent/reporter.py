@@ -34,7 +34,9 @@ class Reporter:
         self._store = store
         self._lock = threading.Lock()
         self._pending: dict[str, Callable[[], None]] = {"host registration": store.register}
+        """The function that writes each queued report, by the report's subject."""
         self._written: dict[str, Callable[[], None]] = {}
+        """The last attempted write of each subject, which is repeated if the database loses a report."""
         self._failed_tunnels: frozenset[tuple[str, str, str]] | None = None
         self._last_error = ""
         self._retry_time = 0.0
@@ -83,7 +85,7 @@ class Reporter:
     def _repeat_reports(self) -> None:
         """Queue all earlier reports again, to restore any reports that the database has lost."""
         with self._lock:
-            self._pending = self._written | self._pending
+            self._pending = self._written | self._pending  # A queued report is newer, so it wins.
         self._worker.wake()
 
     def _report(self, topology: str, generation: int, status: str, reason: str) -> None:
@@ -117,6 +119,7 @@ class Reporter:
     def _log_once(self, subject: str, error: VswitchctlError) -> None:
         if self._last_error != str(error):
             self._last_error = str(error)
+            _, _, topology = subject.partition("topology/")  # The name is empty for other subjects.
             LOG.warning(
                 (
                     "other hosts cannot see this host's status, because the report '%s' could not "
@@ -124,5 +127,5 @@ class Reporter:
                 ),
                 subject,
                 error,
-                extra={"topology": subject.partition("topology/")[2]},
+                extra={"topology": topology},
             )

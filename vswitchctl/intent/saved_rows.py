@@ -89,7 +89,8 @@ class UnsavedRows:
             return None
         held = _held_topologies(tables)
         # The file has missed the changes of a topology that is no longer held, so all rows are written again.
-        changed = self._changed if self._held <= held else None
+        is_any_released = not self._held <= held
+        changed = None if is_any_released else self._changed
         self._changed = {}
         self._held = held
         rows = []
@@ -159,32 +160,23 @@ class RowFile:
     def _write(self, changes: RowChanges) -> None:
         if not self.path.exists():
             self.path.touch(mode=0o600)
+        # The second context manager commits the transaction, or rolls it back after an error.
         with closing(sqlite3.connect(self.path)) as database, database:
             database.execute("BEGIN")
             if changes.replaces_all:
                 database.execute(
                     "CREATE TABLE IF NOT EXISTS saved (tbl, uuid, columns, PRIMARY KEY (tbl, uuid))"
                 )
-            kept = _rows_of_topologies(database, changes.held)
+            held_rows = _rows_of_topologies(database, changes.held)
             if changes.replaces_all:
-                outdated = set(database.execute("SELECT tbl, uuid FROM saved")) - kept
+                outdated = set(database.execute("SELECT tbl, uuid FROM saved")) - held_rows
                 database.executemany("DELETE FROM saved WHERE tbl = ? AND uuid = ?", outdated)
-            for table, uuid, snapshot, names in changes.rows:
-                key = table, str(uuid)
-                if key in kept:
-                    continue
-                if snapshot is None:
-                    database.execute("DELETE FROM saved WHERE tbl = ? AND uuid = ?", key)
-                    continue
-                statement = (
-                    "REPLACE INTO saved (columns, tbl, uuid) VALUES (?, ?, ?)"
-                    if names is None
-                    else "UPDATE saved SET columns = json_patch(columns, ?) WHERE tbl = ? AND uuid = ?"
-                )
-                database.execute(statement, (json.dumps(snapshot_to_json(snapshot, names)), *key))
+            for row in changes.rows:
+                if (row.table, str(row.uuid)) not in held_rows:
+                    _write_row(database, row)
             # If a held topology is new in the file, delete its main row again. Its other rows may stay,
             # because no saved topology refers to them.
-            added = {(TOPOLOGY.name, uuid) for uuid in _topology_uuids(database, changes.held)} - kept
+            added = {(TOPOLOGY.name, uuid) for uuid in _topology_uuids(database, changes.held)} - held_rows
             database.executemany("DELETE FROM saved WHERE tbl = ? AND uuid = ?", added)
 
     @contextmanager
@@ -196,6 +188,19 @@ class RowFile:
                 f"cannot {verb} the saved topologies in {self.path}: {error}",
                 "check the disk and its free space. The daemon writes the file again from the database",
             ) from error
+
+
+def _write_row(database: sqlite3.Connection, row: ChangedRow) -> None:
+    """Delete a row, write all of its columns, or merge its changed columns into the saved ones."""
+    key = row.table, str(row.uuid)
+    if row.snapshot is None:
+        database.execute("DELETE FROM saved WHERE tbl = ? AND uuid = ?", key)
+        return
+    if row.columns is None:
+        statement = "REPLACE INTO saved (columns, tbl, uuid) VALUES (?, ?, ?)"
+    else:
+        statement = "UPDATE saved SET columns = json_patch(columns, ?) WHERE tbl = ? AND uuid = ?"
+    database.execute(statement, (json.dumps(snapshot_to_json(row.snapshot, row.columns)), *key))
 
 
 def _topology_uuids(database: sqlite3.Connection, names: Set[str]) -> list[str]:

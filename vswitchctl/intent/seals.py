@@ -39,11 +39,13 @@ def select_open_handovers(server: str) -> Mapping[str, Set[str]]:
     ]
     replies = transact(server, DATABASE, [{"op": "select", **select} for select in selects])
     moves, notes = (reply["rows"] for reply in replies)
+    # A seal is a row in the cluster's name. It covers the node's moves up to its own number.
     sealed = {(row["topology"], row["node"]): row["number"] for row in moves if row["host"] == CLUSTER}
-    later = (row for row in moves if row["number"] > sealed.get((row["topology"], row["node"]), 0))
+    unsealed = (row for row in moves if row["number"] > sealed.get((row["topology"], row["node"]), 0))
     handovers = defaultdict[str, set[str]](set)
-    for row in (*later, *notes):
-        handovers[row["topology"]].add(row["_uuid"][1])
+    for row in (*unsealed, *notes):
+        _, uuid = row["_uuid"]  # OVSDB writes a UUID as ['uuid', TEXT].
+        handovers[row["topology"]].add(uuid)
     return handovers
 
 
@@ -88,25 +90,28 @@ class SealCommand(IntentCommand):
             home = homes.get(name, "")
             last = find_last_move(moves[name], home, bases.get(name, ""))
             host = home if last is None else last.to
-            is_open = last is not None and last.host != CLUSTER
+            open_move = last if last is not None and last.host != CLUSTER else None
             if not may_move(node) or host not in stored.hosts:
                 continue
-            if last is not None and is_open and ids[last] not in self._old_rows:
-                continue
-            if isinstance(node, Vm) and name not in stored.declared.nodes:
+            if open_move is not None and ids[open_move] not in self._old_rows:
+                continue  # The migration is too recent, and may still fail.
+            if isinstance(node, Vm) and name not in stored.declared.nodes:  # The VM joined through libvirt.
                 chain = notes.chain(node.domain)
-                hosts = {row.host for row in nics[node.domain]}
+                hosts_with_nics = {row.host for row in nics[node.domain]}
                 # A takeover by an older release is not sealed, because the host that failed may undo it.
                 is_held_by_home = chain[-1:] == [home]
-                needs_seal = is_open or host != home or len(chain) > 1
-                if is_held_by_home and host in hosts and needs_seal:
+                needs_seal = open_move is not None or host != home or len(chain) > 1
+                if is_held_by_home and host in hosts_with_nics and needs_seal:
                     yield from assign_joined_vm(host, name, nics[node.domain], moves[name])
-            elif last is not None and is_open:
-                yield from assign_node(last._replace(host=CLUSTER), moves[name])
+            elif open_move is not None:
+                yield from assign_node(open_move._replace(host=CLUSTER), moves[name])
 
 
 def _joined_vms(stored: Stored, domains: Collection[str]) -> set[str]:
-    nodes = stored.topology.nodes.items() if domains else ()
+    """Return the names of the VM nodes that stand for the given libvirt domains."""
+    if not domains:
+        return set()
+    nodes = stored.topology.nodes.items()
     return {name for name, node in nodes if type(node) is Vm and node.domain in domains}
 
 

@@ -1,4 +1,7 @@
-"""Calculate which packets each bridge copies, and where the bridge sends the copies."""
+"""Calculate which packets each bridge copies, and where the bridge sends the copies.
+
+A sensor is the interface that receives the copies, and its sources are the mirrored interfaces.
+"""
 
 from __future__ import annotations
 
@@ -63,25 +66,35 @@ def _sensors(
             continue
         sensor, sources = sensors[mirror.to]
         connected = sensor.is_reachable_from(bridge) and not sensor.find_failed_tunnel(bridge, links.failed)
-        sources.append(_Source(end, network, bridge, connected, mirror, endpoints[end]))
+        sources.append(
+            _Source(end, network, bridge, is_connected=connected, mirror=mirror, endpoint=endpoints[end])
+        )
     return list(sensors.values())
 
 
 def _elect_flood_bridges(sensor: Sensor, sources: Iterable[_Source]) -> dict[str, str]:
     """Choose the bridge that copies flooded frames, for each network with several inbound sources."""
-    candidates = defaultdict[str, list[tuple[bool, bool, str]]](list)
+    by_network = defaultdict[str, list[_Source]](list)
     for source in sources:
         if source.mirror.copies_inbound:
-            # The lowest rank wins: a connected bridge, then the sensor's bridge, then the first name.
-            rank = not source.is_connected, source.bridge != sensor.bridge, source.bridge
-            candidates[source.network].append(rank)
-    return {network: min(ranks)[-1] for network, ranks in candidates.items() if len(ranks) > 1}
+            by_network[source.network].append(source)
+
+    def rank(source: _Source) -> tuple[bool, bool, str]:
+        # The lowest rank wins: a connected bridge, then the sensor's bridge, then the first name.
+        return not source.is_connected, source.bridge != sensor.bridge, source.bridge
+
+    return {network: min(group, key=rank).bridge for network, group in by_network.items() if len(group) > 1}
 
 
 def _describe_port(source: _Source, ofport: int, shares_floods: bool) -> MirroredPort:
-    unicast = (0, GROUP_BIT) if source.endpoint.any_mac else (source.endpoint.mac, ETH_DST.full)
-    # These are values and masks for the destination MAC address. The mask 0 matches every frame.
-    destination = unicast if shares_floods else (0, 0)
+    """Describe a mirrored port. If the network shares its floods, the port copies only inbound unicast."""
+    # The destination is a (value, mask) pair for the destination MAC address.
+    if not shares_floods:
+        destination = (0, 0)  # Every frame matches.
+    elif source.endpoint.any_mac:
+        destination = (0, GROUP_BIT)  # Every unicast frame matches.
+    else:
+        destination = (source.endpoint.mac, ETH_DST.full)
     return MirroredPort(ofport, source.mirror.copies_inbound, source.mirror.copies_outbound, destination)
 
 
@@ -93,9 +106,21 @@ def _list_senders(plan: ForwardingPlan, network: str, sources: Iterable[_Source]
         if not (source.mirror.copies_outbound and source.is_connected):
             continue
         if source.network == network:
-            yield MirroredSender(tag, 0, source.endpoint.mac)
+            # Version 0 means that the address is a MAC address.
+            yield MirroredSender(tag, version=0, address=source.endpoint.mac)
         elif network in routers and routers.get(source.network) == routers[network]:
+            # The router replaces the source MAC address, so only the IP address identifies the sender.
             yield from (MirroredSender(tag, ip.version, ip.address) for ip in source.endpoint.addresses)
+
+
+def _list_bridge_links(
+    plan: ForwardingPlan, numbers: PortNumbers, bridge: str, network: str
+) -> Iterator[tuple[int, int | None]]:
+    """Yield (port, VNI) for each link to another bridge. Only a link to another host has a VNI."""
+    for peer in plan.links.switches:
+        if (bridge, peer) in numbers and isinstance(plan.topology.nodes[peer], Bridge):
+            is_same_host = plan.places.get(peer) == plan.places.get(bridge)
+            yield numbers[bridge, peer], None if is_same_host else plan.site.vnis[network]
 
 
 def _describe_bridge(
@@ -104,18 +129,15 @@ def _describe_bridge(
     """Return the work of a bridge for a sensor, or None if the bridge has no port towards the sensor."""
     sensor_port = numbers.get((bridge, sensor.end))
     network = sensor.interface.network
-    ofport = numbers.get((bridge, sensor.next_hops.get(bridge, "")), sensor_port)
+    next_hop = sensor.next_hops.get(bridge, "")
+    ofport = numbers.get((bridge, next_hop), sensor_port)
     if ofport is None:
         return None
-    links = []
-    for peer in plan.links.switches:
-        if (bridge, peer) in numbers and isinstance(plan.topology.nodes[peer], Bridge):
-            is_same_host = plan.places.get(peer) == plan.places.get(bridge)
-            vni = None if is_same_host else plan.site.vnis[network]
-            links.append((numbers[bridge, peer], vni))
+    links = tuple(_list_bridge_links(plan, numbers, bridge, network))
     elected = _elect_flood_bridges(sensor, sources)
     # A migrating VM is mirrored on both of its hosts, so that the copies do not depend on the handover.
     local = [source for source in sources if (bridge, source.end) in numbers]
+    # These are the networks in which this bridge copies inbound packets.
     receiving = {source.network for source in local if source.mirror.copies_inbound}
     receiving.update(name for name, flood_bridge in elected.items() if flood_bridge == bridge)
     target = MirrorTarget(plan.owner(Section.INTERFACES.id(sensor.end)), plan.tags[network], ofport)
@@ -130,7 +152,12 @@ def _describe_bridge(
         for name in sorted(receiving & elected.keys())
     ]
     return SwitchMirror(
-        target, sensor_port, tuple(links), tuple(ports), tuple(sorted(senders)), tuple(floods)
+        target=target,
+        sensor_port=sensor_port,
+        links=links,
+        ports=tuple(ports),
+        senders=tuple(sorted(senders)),
+        floods=tuple(floods),
     )
 
 
@@ -154,13 +181,14 @@ def _flood_to_sensors(networks: SwitchNetworks, mirrors: Mapping[str, Sequence[S
             sensor = mirror.target.pseudo_port
             for name, _, is_elected in mirror.floods:
                 network = networks.get((bridge, name))
-                if network is not None:
-                    split = tuple(
-                        (mesh, (sensor, *ports) if is_elected or mesh == SERVICE else ports)
-                        for mesh, ports in network.split
-                    )
-                    flood = (sensor, *network.flood) if is_elected else network.flood
-                    networks[bridge, name] = replace(network, flood=flood, split=split)
+                if network is None:
+                    continue
+                split = []
+                for mesh, ports in network.split:
+                    copies_flood = is_elected or mesh == SERVICE
+                    split.append((mesh, (sensor, *ports) if copies_flood else ports))
+                flood = (sensor, *network.flood) if is_elected else network.flood
+                networks[bridge, name] = replace(network, flood=flood, split=tuple(split))
 
 
 # The amendment runs after the DHCP feature has added its flood lists.

@@ -61,7 +61,8 @@ def _suggest_outside_network(subject: Subject, router: Router) -> str:
 
     If possible, the advice suggests the network that contains the next hop of the default route.
     """
-    via = next((route.via for route in router.routes if ip_network(route.to).prefixlen == 0), "")
+    default_hops = (route.via for route in router.routes if ip_network(route.to).prefixlen == 0)
+    via = next(default_hops, "")
     for name in router.networks:
         network = subject.network(name)
         if via and network is not None and is_routed(network, via):
@@ -86,8 +87,8 @@ def _check_outside_network(subject: Subject, name: str, router: Router, network:
                 "'outside' key"
             ),
         )
-    if not any(":" not in text for text in network.gateway):
-        subnet = next((text for text in network.subnets if ":" not in text), "198.51.100.0/24")
+    if not any(map(_is_ipv4, network.gateway)):
+        subnet = next(filter(_is_ipv4, network.subnets), "198.51.100.0/24")
         example = ip_network(subnet).network_address + 2
         message = (
             f"outside network '{outside}' needs an IPv4 'gateway' address, so that other devices in the "
@@ -114,6 +115,7 @@ def check_routed_prefixes(subject: Subject) -> Iterator[Issue]:
             for name in names
             for prefix in routed_ipv6_prefixes(topology, topology.routers[name])
         )
+        # Sorting puts each prefix directly before the longer prefixes that it contains.
         enclosing: IPv6Network | None = None
         enclosing_router = ""
         for prefix, name in prefixes:
@@ -136,11 +138,11 @@ def addresses(subject: Subject) -> Iterator[Issue]:
         return
     occupied = _OccupiedAddresses(subject)
     for network, names in shared.items():
-        # Record the router that uses each address. NAT pools are small, so this dictionary stays small.
-        owners: dict[int, str] = {}
+        # Record the first router that uses each address. NAT pools are small, so the dictionary stays small.
+        router_by_address: dict[int, str] = {}
         for name in names:
             router = topology.routers[name]
-            keys = dict[int, str]()
+            key_by_address: dict[int, str] = {}  # The first key of this router that uses each address.
             inner = _InnerSubnets(subject, router)
             for addresses, key in dict.fromkeys(outer_ranges(router)):
                 path: Path = ("routers", name, key)
@@ -148,25 +150,42 @@ def addresses(subject: Subject) -> Iterator[Issue]:
                     path = (*path, str(IPv4Address(addresses.first)))
                 yield from occupied.issues(network, addresses, path)
                 yield from _check_address_range(subject, router, inner, addresses, path)
-                numbers = range(addresses.first, addresses.last + 1)
-                other_router = next(filter(None, map(owners.get, numbers)), None)
-                other_key = next(filter(None, map(keys.get, numbers)), None)
-                if other_router is not None:
-                    message = f"outside address {_text(addresses)} is already used by router '{other_router}'"
-                    yield Issue(path, message, "give each router different outside addresses")
-                elif other_key is not None and "floating" in (key, other_key):
-                    message = (
-                        f"this router already uses the NAT address {_text(addresses)} in its '{other_key}' "
-                        "setting"
-                    )
-                    remedy = (
-                        "choose another address, because a floating IP belongs to a single interface and "
-                        "cannot be shared"
-                    )
-                    yield Issue(path, message, remedy)
-                # Remember only the first key and the first router that use each address.
-                keys.update(dict.fromkeys(set(numbers).difference(keys), key))
-            owners.update(dict.fromkeys(set(keys).difference(owners), name))
+                yield from _check_reuse(addresses, key, path, router_by_address, key_by_address)
+                for number in range(addresses.first, addresses.last + 1):
+                    key_by_address.setdefault(number, key)
+            for number in key_by_address:
+                router_by_address.setdefault(number, name)
+
+
+def _check_reuse(
+    addresses: Range, key: str, path: Path, router_by_address: dict[int, str], key_by_address: dict[int, str]
+) -> Iterator[Issue]:
+    """Report addresses that an earlier router uses, or that a floating IP shares with another key."""
+    other_router = _find_first_user(addresses, router_by_address)
+    other_key = _find_first_user(addresses, key_by_address)
+    if other_router is not None:
+        message = f"outside address {_format_range(addresses)} is already used by router '{other_router}'"
+        yield Issue(path, message, "give each router different outside addresses")
+    elif other_key is not None and "floating" in (key, other_key):
+        message = (
+            f"this router already uses the NAT address {_format_range(addresses)} in its '{other_key}' "
+            "setting"
+        )
+        remedy = (
+            "choose another address, because a floating IP belongs to a single interface and cannot be shared"
+        )
+        yield Issue(path, message, remedy)
+
+
+def _find_first_user(addresses: Range, user_by_address: dict[int, str]) -> str | None:
+    for number in range(addresses.first, addresses.last + 1):
+        if number in user_by_address:
+            return user_by_address[number]
+    return None
+
+
+def _is_ipv4(text: str) -> bool:
+    return ":" not in text
 
 
 class _OccupiedAddresses:
@@ -177,7 +196,7 @@ class _OccupiedAddresses:
         self._next_hops = set[int]()
         for router in topology.routers.values():
             self._next_hops.update(
-                int(IPv4Address(route.via)) for route in router.routes if ":" not in route.via
+                int(IPv4Address(route.via)) for route in router.routes if _is_ipv4(route.via)
             )
         self._endpoints: dict[str, dict[int, str]] = {
             name: {} for name in group_routers_by_outside_network(topology)
@@ -240,7 +259,7 @@ class _InnerSubnets:
         return [self._names[position] for position in self._index.positions(4, address, address)]
 
 
-def _text(addresses: Range) -> str:
+def _format_range(addresses: Range) -> str:
     first = IPv4Address(addresses.first)
     last = IPv4Address(addresses.last)
     return str(first) if first == last else f"{first}-{last}"
@@ -253,12 +272,12 @@ def _check_address_range(
     first = IPv4Address(addresses.first)
     last = IPv4Address(addresses.last)
     if any(
-        address.is_multicast or address.is_loopback or address.is_reserved or not int(address)
+        address.is_multicast or address.is_loopback or address.is_reserved or address.is_unspecified
         for address in (first, last)
     ):
         yield Issue(
             path,
-            f"outside address {_text(addresses)} is not a valid unicast host address",
+            f"outside address {_format_range(addresses)} is not a valid unicast host address",
             "use the IP addresses that your network administrator has assigned for NAT",
         )
     outer = subject.network(router.outside or "")
@@ -274,8 +293,8 @@ def _check_address_range(
     if index_subnets(outer.subnets).find(first) is None:
         for name in inner.networks_with(addresses.first):
             message = (
-                f"address {_text(addresses)} cannot be an outside address for NAT, because it is in the "
-                f"network '{name}', which is on the internal side of the router"
+                f"address {_format_range(addresses)} cannot be an outside address for NAT, because it is "
+                f"in the network '{name}', which is on the internal side of the router"
             )
             yield Issue(
                 path,
@@ -313,14 +332,14 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
                 "warning",
             )
     for network, hosts in uplink_hosts.items():
-        joining = [places[bridge] for bridge in subject.joining_bridges.of(network)]
-        others = [host for host in joining if host not in hosts]
-        if hosts and others:
+        joinable_hosts = [places[bridge] for bridge in subject.joining_bridges.of(network)]
+        cut_off = [host for host in joinable_hosts if host not in hosts]
+        if hosts and cut_off:
             yield Issue(
                 ("networks", network, "libvirt"),
                 (
                     f"a VM that joins outside network '{network}' cannot exchange traffic with the internal "
-                    f"side of the NAT router on the hosts without an uplink to it: {list_some(others)}"
+                    f"side of the NAT router on the hosts without an uplink to it: {list_some(cut_off)}"
                 ),
                 "give each host an uplink to the outside network",
                 "warning",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.inputs import local_layout, own_vms
@@ -23,7 +24,10 @@ from vswitchctl.topology.queries.nat import inner_address
 
 @step(local_layout, own_vms, compare=True)
 def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str, int | None]]:
-    """Return (router, inside address) for the VMs that only the topology on this host's disk places here."""
+    """Return (router, inside address) for each VM interface that is not admitted.
+
+    Such a VM is placed on this host only by the copy of the topology on the host's disk, which may be old.
+    """
     if vms.admission.admitted is None:
         return frozenset()
     addresses = set[tuple[str, int | None]]()
@@ -39,6 +43,18 @@ def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str,
     return frozenset(addresses)
 
 
+def _floating_ips_of(
+    interfaces: frozenset[tuple[str, int | None]], nats: Sequence[SwitchNat], tag: int
+) -> set[int]:
+    """Return the floating IPs in the outside network `tag` that lead to the (router, address) pairs."""
+    addresses = set[int]()
+    for router in nats:
+        for floating in router.floating:
+            if router.tag == tag and (router.owner.entity, floating.inner) in interfaces:
+                addresses.add(floating.address)
+    return addresses
+
+
 @step(bridge_gateways, nat_plan, bridge_translations, _unadmitted_addresses, compare=True)
 def gateways_with_nat(
     by_bridge: Mapping[str, Sequence[LanGateway]],
@@ -51,12 +67,7 @@ def gateways_with_nat(
     def with_addresses(bridge: str, gateway: LanGateway) -> LanGateway:
         outer = plan.on_lan(Section.NETWORKS.name_of(gateway.owner.entity))
         # An unadmitted VM may have been restarted on another host, so do not answer for its floating IP.
-        ceded = set[int]()
-        for router in nats[bridge]:
-            for floating in router.floating:
-                if router.tag == gateway.tag and (router.owner.entity, floating.inner) in unadmitted:
-                    ceded.add(floating.address)
-        ceded.intersection_update(outer.own)
+        ceded = _floating_ips_of(unadmitted, nats[bridge], gateway.tag).intersection(outer.own)
         own = tuple(address for address in outer.own if address not in ceded)
         return replace(gateway, pool=outer.pool, own=own, others=(*outer.others, *sorted(ceded)))
 
@@ -86,26 +97,31 @@ def active_addresses(
 def _gateway_addresses(
     bridge: str, gateway: LanGateway, nats: Sequence[SwitchNat], received: ReceivedHeartbeats
 ) -> Iterator[AnsweredGateway]:
-    place = bridge, gateway.ofport, gateway.tag, gateway.gateway
+    """Yield the shared addresses if this host is the active gateway host, and then its own floating IPs."""
+    answered_here = partial(
+        AnsweredGateway,
+        bridge=bridge,
+        ofport=gateway.ofport,
+        tag=gateway.tag,
+        mac=gateway.gateway,
+        lan_mac=gateway.mac,
+    )
     routers = [router for router in nats if router.tag == gateway.tag]
     if gateway.answers:
-        alive = received.get((bridge, gateway.ofport), frozenset())
-        macs = {hop.mac for router in routers for hop in router.hops} | {router.host for router in routers}
-        addresses = *gateway.addresses, *((4, address) for address in gateway.pool)
-        is_in_doubt = bool(gateway.before) and not alive
-        yield AnsweredGateway(
-            gateway.owner,
-            *place,
-            addresses,
-            alive,
-            tuple(sorted(macs)),
-            is_in_doubt,
-            lan_mac=gateway.mac,
+        heard_hosts = received.get((bridge, gateway.ofport), frozenset())
+        macs = {router.host for router in routers}
+        for router in routers:
+            macs.update(hop.mac for hop in router.hops)
+        pool_addresses = [(4, address) for address in gateway.pool]
+        yield answered_here(
+            owner=gateway.owner,
+            addresses=(*gateway.addresses, *pool_addresses),
+            heard=heard_hosts,
+            macs=tuple(sorted(macs)),
+            is_in_doubt=bool(gateway.before) and not heard_hosts,
             is_leaving=gateway.is_leaving,
         )
     for router in routers:
         for floating in router.floating:
             if floating.address in gateway.own:
-                yield AnsweredGateway(
-                    router.owner, *place, ((4, floating.address),), frozenset(), lan_mac=gateway.mac
-                )
+                yield answered_here(owner=router.owner, addresses=((4, floating.address),), heard=frozenset())

@@ -179,18 +179,18 @@ def _compile_router(
     floating = tuple(_compile_floating_ips(topology, router))
     assigned = {floating_ip.number for floating_ip in floating}
     return SwitchNat(
-        numbers[name],
-        Owner(topology.name, Section.ROUTERS.id(name)),
-        numbers[outer_router(network)],
-        tags[network],
-        mac_number(topology.gateway_mac(network)),
-        zones[Section.ROUTERS.id(name)],
-        (),
-        None if router.nat is None else pool_range(router.nat),
-        floating,
-        tuple(_compile_forwards(topology, router)),
-        tuple(sorted(prefixes)),
-        tuple(sorted(all_addresses - gateways)),
+        router=numbers[name],
+        owner=Owner(topology.name, Section.ROUTERS.id(name)),
+        outer=numbers[outer_router(network)],
+        tag=tags[network],
+        gateway=mac_number(topology.gateway_mac(network)),
+        zone=zones[Section.ROUTERS.id(name)],
+        hops=(),  # `NatPlan.at` fills in the next hops of each bridge.
+        pool=None if router.nat is None else pool_range(router.nat),
+        floating=floating,
+        forwards=tuple(_compile_forwards(topology, router)),
+        prefixes=tuple(sorted(prefixes)),
+        single=tuple(sorted(all_addresses - gateways)),
         inside=_inside_prefixes(topology, router, prefixes),
         routed=tuple(
             (int(prefix.network_address), prefix.prefixlen)
@@ -224,16 +224,26 @@ def _inside_prefixes(
         if isinstance(prefix, IPv4Network) and prefix.prefixlen:
             is_outside[prefix] = outside
     is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
+    inside = _subtract_outside_prefixes(is_outside)
+    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
+
+
+def _subtract_outside_prefixes(is_outside: Mapping[IPv4Network, bool]) -> list[IPv4Network]:
+    """Return disjoint prefixes that cover each address whose longest matching prefix leads inside.
+
+    For example, 10.0.0.0/8 inside and 10.0.0.0/9 outside leave 10.128.0.0/9.
+    """
     inside: list[IPv4Network] = []
     for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
         # A binary search is enough, because the prefixes in `inside` are sorted and do not overlap.
         position = bisect_right(inside, prefix.network_address, key=attrgetter("network_address"))
         covered = position > 0 and prefix.subnet_of(inside[position - 1])
         if covered and is_outside[prefix]:
+            # Cut the outside prefix out of the inside prefix that covers it.
             inside[position - 1 : position] = sorted(inside[position - 1].address_exclude(prefix))
         elif not covered and not is_outside[prefix]:
             inside.insert(position, prefix)
-    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
+    return inside
 
 
 def _split_at_gateways(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
@@ -268,26 +278,34 @@ def _assign_hosts(
     if not lans or has_endpoint_as_next_hop(topology, declared):
         return router
     forwarded = {address for forward in router.forwards for address, _ in forward.targets}
-    bridges = {}
+    switch_by_address = _switches_by_inside_address(topology, declared, links)
+    floating = []
+    for floating_ip in router.floating:
+        uplink = _find_lan_uplink(switch_by_address.get(floating_ip.inner), paths[network], lans)
+        if uplink is None or floating_ip.inner in forwarded:
+            # The host that does the router's source NAT translates this address too.
+            floating.append(floating_ip._replace(pooled=True))
+        elif paths[network].attached[uplink] in here:
+            floating.append(floating_ip._replace(elsewhere=0))  # This host translates the address.
+        else:
+            other_host_mac = mac_number(topology.lan_gateway_mac(network, uplink))
+            floating.append(floating_ip._replace(elsewhere=other_host_mac))
+    return replace(router, floating=tuple(floating), host=mac_number(topology.nat_host_mac(network)))
+
+
+def _switches_by_inside_address(topology: Topology, router: Router, links: LinkIndex) -> dict[int, str]:
+    """Map the address of each linked endpoint in a router's inside networks to the endpoint's switch."""
+    switches = {}
     for end, interface in topology.endpoints().items():
-        if interface.network not in declared.networks:
+        if interface.network not in router.networks:
             continue
         inner = inner_address(topology, end)
         if inner is None:
             continue
         switch = links.attached[interface.network].get(end)
         if switch is not None:
-            bridges[inner] = switch
-    floating = []
-    for floating_ip in router.floating:
-        uplink = _find_lan_uplink(bridges.get(floating_ip.inner), paths[network], lans)
-        if uplink is None or floating_ip.inner in forwarded:
-            floating.append(floating_ip._replace(pooled=True))
-            continue
-        mac = mac_number(topology.lan_gateway_mac(network, uplink))
-        floating.append(floating_ip._replace(elsewhere=0 if paths[network].attached[uplink] in here else mac))
-    host = mac_number(topology.nat_host_mac(network))
-    return replace(router, floating=tuple(floating), host=host)
+            switches[inner] = switch
+    return switches
 
 
 def _find_lan_uplink(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> str | None:

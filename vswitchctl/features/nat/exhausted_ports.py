@@ -51,8 +51,9 @@ class ExhaustedRouter(NamedTuple):
     def larger_pool(self) -> str:
         """Suggest a NAT pool of twice the current size, with at least 4 and at most MAX_POOL addresses."""
         first, last = pool_range(self.pool)
-        end = first + min(max(4, 2 * (last - first + 1)), MAX_POOL) - 1
-        return f"{IPv4Address(first)}-{IPv4Address(end)}"
+        doubled_size = 2 * (last - first + 1)
+        size = min(max(4, doubled_size), MAX_POOL)
+        return f"{IPv4Address(first)}-{IPv4Address(first + size - 1)}"
 
     @property
     def remedy(self) -> str:
@@ -70,7 +71,7 @@ class ExhaustedPorts:
         self._clock = clock
         self._lock = threading.Lock()
         self._dropped: Mapping[Owner, int] | None = None
-        self._since: dict[Owner, float] = {}
+        self._last_drop_times: dict[Owner, float] = {}
         self._pools: Mapping[Owner, str] = {}
 
     def __call__(
@@ -81,38 +82,47 @@ class ExhaustedPorts:
         `counts` has one mapping for each bridge, from flow cookies to (packets, bytes).
         """
         routers = {router.owner: router for router in source_nat_routers(intent)}
-        cookies = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
         bridge_counts = tuple(counts)
-        # Add up the packet counts of all bridges.
-        dropped = {
-            owner: sum(counters.get(drop_cookie, (0, 0))[0] for counters in bridge_counts)
-            for owner, drop_cookie in cookies.items()
-        }
+        dropped = {owner: _count_drops(owner, bridge_counts) for owner in routers}
+        pools = {owner: router.pool for owner, router in routers.items()}
         now = self._clock()
         with self._lock:
-            # On the first call, use the drop counters as a baseline, so that old drops are not reported.
-            previous_drops = dropped if self._dropped is None else self._dropped
-            self._since |= {
-                owner: now for owner, count in dropped.items() if count > previous_drops.get(owner, 0)
-            }
-            # Ignore the drops that happened before the router's pool was changed.
-            pools = {owner: router.pool for owner, router in routers.items()}
-            self._since = {
-                owner: moment
-                for owner, moment in self._since.items()
-                if owner in pools
-                and self._pools.get(owner, pools[owner]) == pools[owner]
-                and now - moment < EXHAUSTION_TIMEOUT
-            }
-            self._dropped = dropped
-            self._pools = pools
-            return tuple(routers[owner] for owner in sorted(self._since))
+            self._record_new_drops(dropped, now)
+            self._forget_outdated_drops(pools, now)
+            return tuple(routers[owner] for owner in sorted(self._last_drop_times))
+
+    def _record_new_drops(self, dropped: Mapping[Owner, int], now: float) -> None:
+        # The first call only takes a baseline, so that old drops are not reported.
+        if self._dropped is not None:
+            for owner, count in dropped.items():
+                if count > self._dropped.get(owner, 0):
+                    self._last_drop_times[owner] = now
+        self._dropped = dropped
+
+    def _forget_outdated_drops(self, pools: Mapping[Owner, str], now: float) -> None:
+        """Forget the drops that are too old, or whose router has since lost or changed its pool."""
+        for owner, dropped_at in list(self._last_drop_times.items()):
+            is_removed = owner not in pools
+            has_new_pool = owner in self._pools and self._pools[owner] != pools.get(owner)
+            if is_removed or has_new_pool or now - dropped_at >= EXHAUSTION_TIMEOUT:
+                del self._last_drop_times[owner]
+        self._pools = pools
 
     def drop_ages(self) -> dict[Owner, float]:
         """Map each router that is out of NAT ports to the seconds since its last observed packet drop."""
         now = self._clock()
         with self._lock:
-            return {owner: now - moment for owner, moment in self._since.items()}
+            return {owner: now - moment for owner, moment in self._last_drop_times.items()}
+
+
+def _count_drops(owner: Owner, bridge_counts: Iterable[Mapping[int, tuple[int, int]]]) -> int:
+    """Add up the packets that a router has dropped on all bridges for lack of a free NAT port."""
+    drop_cookie = cookie(owner, EXHAUSTED_RULE)
+    total = 0
+    for counters in bridge_counts:
+        packets, _ = counters.get(drop_cookie, (0, 0))
+        total += packets
+    return total
 
 
 def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
-from ipaddress import ip_address, ip_interface
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
@@ -38,6 +38,9 @@ class Claim(NamedTuple):
     addresses: Range
     entity: EntityId
     use: str
+
+    def covers(self, address: IPv4Address | IPv6Address) -> bool:
+        return address.version == self.version and int(address) in self.addresses
 
 
 def _find_exits(topology: Topology) -> dict[str, set[str]]:
@@ -84,7 +87,8 @@ def _may_share_link(device: str, exits: set[str], host: HostNetwork) -> bool:
         ports = (port for port in host.interfaces if port.master == device)
         return any(port.kind not in ("tun", "veth") or port.peer in exits for port in ports)
     is_shared_nic = any(device == host_port(nic.name) for nic in host.interfaces)
-    return is_shared_nic or not (interface.owned or interface.peer)
+    is_virtual = interface.owned or interface.peer  # It is a device of vswitchctl, or one end of a pair.
+    return is_shared_nic or not is_virtual
 
 
 def find_taken_addresses(
@@ -92,19 +96,19 @@ def find_taken_addresses(
 ) -> Iterator[tuple[Claim, str, str]]:
     """Yield each claim of an address that a host uses, with the address and the name of its user."""
     exits = _find_exits(topology)
-    # Each entry has an address, and either a device of this host or a host of the topology.
-    used = [(ip_interface(text).ip, name, "") for name in sorted(devices) for text in devices[name].addresses]
-    used += [
-        (ip_interface(host.address).ip, "", name) for name, host in topology.hosts.items() if host.address
+    device_addresses = [
+        (name, ip_interface(text).ip) for name in sorted(devices) for text in devices[name].addresses
+    ]
+    tunnel_addresses = [
+        (name, ip_interface(host.address).ip) for name, host in topology.hosts.items() if host.address
     ]
     for claim in _list_claims(topology, exits):
-        for address, device, host in used:
-            if address.version != claim.version or int(address) not in claim.addresses:
-                continue
-            if host:
-                yield claim, str(address), f"host '{host}' uses it for its tunnels"
-            elif _may_share_link(device, exits[claim.network], read_host()):
+        for device, address in device_addresses:
+            if claim.covers(address) and _may_share_link(device, exits[claim.network], read_host()):
                 yield claim, str(address), f"the host itself uses it on device '{device}'"
+        for host_name, address in tunnel_addresses:
+            if claim.covers(address):
+                yield claim, str(address), f"host '{host_name}' uses it for its tunnels"
 
 
 def refuse_taken_addresses(check: HostCheck) -> None:
@@ -115,8 +119,10 @@ def refuse_taken_addresses(check: HostCheck) -> None:
     devices = check.facts.devices
     read_host = cache(check.read_host_network)
     taken = list(find_taken_addresses(check.whole_topology, devices, read_host))
-    stored = find_taken_addresses(check.stored, devices, read_host) if taken and check.stored else ()
-    stored_conflicts = {(claim.network, address) for claim, address, _ in stored}
+    stored_conflicts = set[tuple[str, str]]()
+    if taken and check.stored:
+        for claim, address, _ in find_taken_addresses(check.stored, devices, read_host):
+            stored_conflicts.add((claim.network, address))
     for claim, address, user in taken:
         if (claim.network, address) not in stored_conflicts:
             raise Conflict(

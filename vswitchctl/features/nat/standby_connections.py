@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack
 from typing import NamedTuple
 
@@ -62,7 +62,11 @@ Without a refresh, conntrack would lose the copies after a day or when ovs-vswit
 
 
 class _Copy(NamedTuple):
-    """A snapshot of one router's NAT connections, copied from another host (`source`)."""
+    """A snapshot of one router's NAT connections, copied from another host (`source`).
+
+    `reading` identifies the snapshot, so that the source can send only the changes since then. It is empty
+    before the first copy and after a failure. The times are those of `time.monotonic`.
+    """
 
     source: str
     reading: str = ""
@@ -160,15 +164,31 @@ class NatStandby(Worker, Watcher):
         topology = local.holder.owner.topology
         network = local.router.network
         state = local.seat.state(snapshot)
-        active_host, *others = (candidate.host for candidate in local.seat.ranking(network, snapshot))
-        if active_host != self._loop.host and not (state.is_pinned and zone in self._predecessors):
+        active_host, *standby_hosts = (candidate.host for candidate in local.seat.ranking(network, snapshot))
+        keeps_predecessor = state.is_pinned and zone in self._predecessors
+        if active_host != self._loop.host and not keeps_predecessor:
             self._predecessors[zone] = active_host
-        is_waiting = state.standing in (Standing.RETURNING, Standing.CUT_OFF) and self._loop.host in others
-        is_next = others[:1] == [self._loop.host] or is_waiting
-        # A copy could replace an entry that the successor has not fetched yet.
-        if not is_next or (topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
+        is_first_standby = standby_hosts[:1] == [self._loop.host]
+        waits_to_return = (
+            state.standing in (Standing.RETURNING, Standing.CUT_OFF) and self._loop.host in standby_hosts
+        )
+        may_be_next = is_first_standby or waits_to_return
+        # If this host has just handed the network over, a copy could replace a local entry that the new
+        # active host has not fetched yet.
+        if not may_be_next or (topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
             self._due.pop(zone, None)
             return None
+        return self._copy_on_schedule(local, active_host, snapshot, has_notice)
+
+    def _copy_on_schedule(
+        self, local: LocalRouter, active_host: str, snapshot: Snapshot, has_notice: bool
+    ) -> float:
+        """Copy from the active host if a copy is due. Return the seconds until the next copy.
+
+        A router without connections is copied rarely, because the active host sends a notice of new traffic.
+        """
+        zone = local.zone
+        topology = local.holder.owner.topology
         now = time.monotonic()
         copy = self._copies.get(zone)
         if copy is None or copy.source != active_host or zone not in self._due:
@@ -176,9 +196,9 @@ class NatStandby(Worker, Watcher):
         elif has_notice:
             self._due[zone] = min(self._due[zone], max(now, copy.copied_at + COPY_INTERVAL))
         if now >= self._due[zone]:
-            is_done = self._copy_router(local, active_host, is_active=False)
-            is_notified = not snapshot.fact(ELECTIONS).get(topology, Election()).has_older_peers
-            is_idle = is_done and is_notified and not self._copies[zone].connections
+            is_copied = self._copy_router(local, active_host, is_active=False)
+            peers_send_notices = not snapshot.fact(ELECTIONS).get(topology, Election()).has_older_peers
+            is_idle = is_copied and peers_send_notices and not self._copies[zone].connections
             self._due[zone] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
         return self._due[zone] - now
 
@@ -206,7 +226,10 @@ class NatStandby(Worker, Watcher):
         return CATCH_UP_INTERVAL
 
     def _forget_former_holders(self, zones: dict[int, Holder]) -> None:
-        """Drop the copies of each zone that has lost connections, because a refresh would restore them."""
+        """Drop the copies of each zone that now serves another router, or whose subnets have changed hands.
+
+        The copied connections belong to the former holder, and a refresh would write them back to conntrack.
+        """
         for zone, former in self._zones.items():
             subnets = zones[zone].reassigned_subnets(former) if zone in zones else None
             # None means that the whole zone has changed hands, and [] that no subnet has.
@@ -230,7 +253,8 @@ class NatStandby(Worker, Watcher):
         try:
             copy = self._transfer(table, local, last_copy, is_active)
         except VswitchctlError as error:
-            if last_copy.reading or zone not in self._copies:
+            is_first_failure = bool(last_copy.reading) or zone not in self._copies
+            if is_first_failure:
                 LOG.warning(
                     "cannot copy the NAT connections from host %s: %s",
                     source,
@@ -253,15 +277,12 @@ class NatStandby(Worker, Watcher):
         reading, changes = request_connections(self._peers, last_copy.source, local.holder, last_copy.reading)
         if not self._loop.snapshot().holders.has_zone(zone, local.holder):
             raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
+
+        def without_floating_ips(entries: Iterable[Connection]) -> tuple[Connection, ...]:
+            return tuple(entry for entry in entries if outer_address(entry) not in floating_ips)
+
         changes = changes._replace(
-            connections=tuple(
-                connection
-                for connection in changes.connections
-                if outer_address(connection) not in floating_ips
-            ),
-            ended=tuple(
-                connection for connection in changes.ended if outer_address(connection) not in floating_ips
-            ),
+            connections=without_floating_ips(changes.connections), ended=without_floating_ips(changes.ended)
         )
         if not is_active:
             table.end(zone, changes.ended)

@@ -25,7 +25,8 @@ def port_security(end: Endpoint) -> PortSecurity | None:
     interface = end.interface
     if not interface.port_security:
         return None
-    sources = _prefixes_by_mac(interface, end.mac, list(end.addresses) or None)
+    own_prefixes = list(end.addresses) or None  # An interface without declared addresses may use any.
+    sources = _prefixes_by_mac(interface, end.mac, own_prefixes)
     own_addresses = [*end.addresses, link_local(end.mac)]
     return PortSecurity(
         end.owner,
@@ -47,7 +48,10 @@ def _prefixes_by_mac(
         mac = own_mac if pair.mac is None else mac_number(pair.mac)
         prefixes = sources.get(mac, [])
         added_prefixes = own_prefixes if pair.ip is None else [address_range(pair.ip)]
-        sources[mac] = None if prefixes is None or added_prefixes is None else [*prefixes, *added_prefixes]
+        if prefixes is None or added_prefixes is None:
+            sources[mac] = None
+        else:
+            sources[mac] = [*prefixes, *added_prefixes]
     return sources
 
 
@@ -57,16 +61,22 @@ def _build_allowed_source(mac: int, ranges: list[Range] | None, own: Iterable[Ra
     `own` lists the IP addresses that are configured on the interface.
     """
     if ranges is None:
-        return AllowedSource(mac, (), (), any_address=True)
+        return AllowedSource(mac, ipv4=(), ipv6=(), any_address=True)
     allowed = [link_local(mac), *ranges]
     unlisted = [own_ip for own_ip in own if own_ip not in allowed]
-    routers = [
+    # The interface's other addresses are allowed only as the source of VRRP advertisements.
+    vrrp_sources = [
         (own_ip.version, own_ip.address)
         for own_ip in unlisted
         if not any(prefix.covers(own_ip) for prefix in allowed)
     ]
-    prefixes = _outermost_prefixes(allowed, 4), _outermost_prefixes(allowed, 6)
-    return AllowedSource(mac, *prefixes, any_address=False, routers=tuple(routers))
+    return AllowedSource(
+        mac,
+        ipv4=_outermost_prefixes(allowed, 4),
+        ipv6=_outermost_prefixes(allowed, 6),
+        any_address=False,
+        routers=tuple(vrrp_sources),
+    )
 
 
 def _outermost_prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:

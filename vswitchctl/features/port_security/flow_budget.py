@@ -6,11 +6,19 @@ from collections import Counter
 
 from vswitchctl.compiler.flow_limits import BudgetHooks, FlowLimit, Usage
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.loading.marked_data import Path
 
 MAX_ALLOWED_PAIRS = 20_000
 """The maximum number of additional MAC/IP address pairs that port security permits per topology."""
+
+
+def _count_addresses(topology: Topology, interface: Interface) -> int:
+    """Count the IP addresses of an interface. With automatic addresses, it may get one from each subnet."""
+    network = topology.networks.get(interface.network)
+    if network is None or interface.chosen is None:
+        return len(interface.ip)
+    return max(len(interface.ip), len(network.subnets))
 
 
 def _measure_allowed_pairs(topology: Topology) -> Usage:
@@ -21,11 +29,9 @@ def _measure_allowed_pairs(topology: Topology) -> Usage:
     pairs = Counter[Path]()
     for end, interface in topology.endpoints().items():
         if interface.allowed:
-            network = topology.networks.get(interface.network)
-            automatic = len(network.subnets) if network is not None and interface.chosen is not None else 0
-            macs = {pair.mac for pair in interface.allowed if pair.mac is not None}
             node, name = split_end(end)
-            address_count = max(len(interface.ip), automatic)
+            macs = {pair.mac for pair in interface.allowed if pair.mac is not None}
+            address_count = _count_addresses(topology, interface)
             pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * address_count
     for name, spec in topology.networks.items():
         for group_name, group in spec.portgroups.items():  # Assume one NIC per port group.

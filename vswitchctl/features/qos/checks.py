@@ -51,7 +51,8 @@ def check_profiles(subject: Subject) -> Iterator[Issue]:
         if profile.mechanism in UNSUPPORTED_MECHANISMS:
             yield Issue((*path, "mechanism"), UNSUPPORTED_MECHANISMS[profile.mechanism], USE_METERS_REMEDY)
         yield from _check_queue_rates(path, profile)
-        yield from _check_against_max_rate(path, profile)
+        yield from _check_min_rate(path, profile)
+        yield from _check_burst(path, profile)
 
 
 def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
@@ -59,10 +60,9 @@ def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
 
     A queue limits only the packets that leave the switch, and supports rates only up to MAX_QUEUE_RATE.
     """
-    inbound_rate = (
-        _value_for_direction(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
-    )
-    if profile.mechanism == "queue" and inbound_rate is None and profile.min_rate is None:
+    uses_queue = profile.mechanism == "queue"
+    inbound_rate = _value_for_direction(profile.max_rate, inbound=True) if uses_queue else None
+    if uses_queue and inbound_rate is None and profile.min_rate is None:
         yield Issue(
             (*path, "mechanism"),
             (
@@ -81,7 +81,7 @@ def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
             )
 
 
-def _check_against_max_rate(path: Path, profile: Qos) -> Iterator[Issue]:
+def _check_min_rate(path: Path, profile: Qos) -> Iterator[Issue]:
     outbound_rate = _value_for_direction(profile.max_rate, inbound=False)
     if (
         profile.min_rate is not None
@@ -93,6 +93,10 @@ def _check_against_max_rate(path: Path, profile: Qos) -> Iterator[Issue]:
             f"{outbound_rate}"
         )
         yield Issue((*path, "min_rate"), message, f"set min_rate to at most {outbound_rate}")
+
+
+def _check_burst(path: Path, profile: Qos) -> Iterator[Issue]:
+    """Check the burst against `max_rate`. Report only the first direction that is wrong."""
     for inbound in (True, False):
         burst = _value_for_direction(profile.burst, inbound)
         rate = _value_for_direction(profile.max_rate, inbound)
@@ -118,6 +122,7 @@ def _value_for_direction(value: BothWays | None, inbound: bool) -> str | None:
 
 def check_queue_datapaths(subject: Subject) -> Iterator[Issue]:
     """Report each interface, port group and uplink that needs queues on the userspace datapath."""
+    # A stand-in represents the VMs of a port group, and `find_user` maps its interfaces to that group.
     without_queues = {
         find_user(end): bridge
         for end, bridge in find_unsupported_queues(with_stand_ins(subject), may_be_kernel)
@@ -172,12 +177,8 @@ def check_interface_profile(
             yield Issue(path, f"unknown profile '{name}'", remedy)
         return
     profile = subject.topology.qos[name]
-    if (
-        profile.mechanism == "queue"
-        and isinstance(placed.node, Vm)
-        and not placed.is_group
-        and tag_of(placed.end)
-    ):
+    is_vm_interface = isinstance(placed.node, Vm) and not placed.is_group
+    if profile.mechanism == "queue" and is_vm_interface and tag_of(placed.end):
         yield Issue(
             path,
             (

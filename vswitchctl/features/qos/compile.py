@@ -57,11 +57,12 @@ def port_limits(
     peer = interface or topology.nodes.get(end)
     if not isinstance(peer, (Interface, Uplink)):
         return None
-    number = meters[end] if profile is not None and profile.min_rate is not None else meters.get(end, 0)
+    # The queue of a guaranteed rate needs the meter number, whereas a port that only marks packets has none.
+    has_guarantee = profile is not None and profile.min_rate is not None
+    number = meters[end] if has_guarantee else meters.get(end, 0)
     network = topology.networks.get(peer.network or "")
-    return (items or Items()).get(
-        end, _build_port_limits, topology.name, end, peer, network, profile, number, min_burst
-    )
+    cache = items or Items()
+    return cache.get(end, _build_port_limits, topology.name, end, peer, network, profile, number, min_burst)
 
 
 def _build_port_limits(
@@ -80,14 +81,17 @@ def _build_port_limits(
         entity = Section.INTERFACES.id(end)
         frame_bits = 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     profile = profile or Qos()
+    # 'from' is the traffic that the endpoint sends, and 'to' the traffic that it receives.
+    if profile.mechanism == "queue":
+        rate_to = None  # A queue limits this rate, so it needs no meter.
+    else:
+        rate_to = _bit_rate_limit(profile, frame_bits, min_burst, inbound=True)
     return PortLimits(
         Owner(topology, entity),
         number,
         rate_from=_bit_rate_limit(profile, frame_bits, min_burst, inbound=False),
         packets_from=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=False)),
-        rate_to=None
-        if profile.mechanism == "queue"
-        else _bit_rate_limit(profile, frame_bits, min_burst, inbound=True),
+        rate_to=rate_to,
         packets_to=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=True)),
         broadcast=_packet_rate_limit(storm.broadcast),
         multicast=_packet_rate_limit(storm.multicast),
@@ -177,6 +181,7 @@ def _links_to_limits(
 
 
 def _flood_separately(networks: SwitchNetworks, links: Mapping[tuple[str, str], tuple[int, ...]]) -> None:
+    """Set these ports apart from the others in the flood list of each (bridge, network)."""
     for place, ofports in links.items():
         networks[place] = replace(networks[place], apart=ofports)
 

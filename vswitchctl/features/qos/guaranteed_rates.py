@@ -32,7 +32,7 @@ NO_QUEUES_REMEDY = (
     "queues, remove 'mechanism' and 'min_rate'. The limits 'max_rate' and 'max_pps' do not need queues"
 )
 
-MAX_QUEUE_RATE = 0xFFFFFFFF * 8 // 1000 * 1000
+MAX_QUEUE_RATE = 0xFFFFFFFF * 8 // 1000 * 1000  # The rate is rounded down to whole kilobits.
 """The maximum rate of a queue in Open vSwitch 3.1, in bit/s.
 
 That version stores the rate as a 32-bit number of bytes per second (struct htb_class in lib/netdev-linux.c).
@@ -143,24 +143,28 @@ def queued_ports(
     - `ports` maps each interface or uplink that may need queues to its bridge.
     """
     bridge_groups = _group_patched_bridges(topology, on_kernel)
-    domains = _group_routed_networks(topology)
+    network_groups = _group_routed_networks(topology)
+    # A guarantee applies at each port that the sender reaches through patch ports and routers. The senders
+    # are therefore grouped by (group of patched bridges, group of routed networks).
     guaranteed = defaultdict[tuple[str, str], dict[str, int]](dict)
     for end, bridge in senders.items():
         rate = guaranteed_rate(topology, end)
         interface = topology.interface(end)
-        if rate and interface is not None and bridge in bridge_groups and interface.network in domains:
-            guaranteed[bridge_groups[bridge], domains[interface.network]][end] = rate
+        if rate and interface is not None and bridge in bridge_groups and interface.network in network_groups:
+            guaranteed[bridge_groups[bridge], network_groups[interface.network]][end] = rate
     for end, bridge in ports.items():
         if bridge not in bridge_groups:
             continue
-        reached = {domains[network] for network in _networks(topology, end) if network in domains}
+        reached = {
+            network_groups[network] for network in _networks(topology, end) if network in network_groups
+        }
         rate = queue_rate(topology, end)
         if not rate and not isinstance(topology.nodes.get(end), Uplink):
-            continue
+            continue  # An interface has queues only if a queue limits its inbound rate.
         sender_rates: dict[str, int] = {}
-        for domain in sorted(reached):
-            sender_rates |= guaranteed.get((bridge_groups[bridge], domain), {})
-        sender_rates.pop(end, None)
+        for network_group in sorted(reached):
+            sender_rates |= guaranteed.get((bridge_groups[bridge], network_group), {})
+        sender_rates.pop(end, None)  # An interface does not send to itself.
         if rate or sender_rates:
             yield QueuedPort(end, rate, sender_rates)
 

@@ -56,42 +56,63 @@ def meter_views(
     """Yield a view of each meter of a bridge, sorted by ID. Include the meters of other programs."""
     owner = names.bridge(bridge).owner
     stored = names.intent.get(owner.topology)
-    entities, networks = (entities_by_meter(stored), networks_by_tag(stored)) if stored else ({}, {})
+    entities = entities_by_meter(stored) if stored else {}
+    networks = networks_by_tag(stored) if stored else {}
     for identifier, value in sorted(meters.items()):
+        # Our meter IDs come in blocks of SLOTS. The block's number identifies a port, or for a limit on
+        # packet-ins the tag of a network. The slot within a port's block says what the meter limits.
+        number, slot = divmod(identifier - OURS.start, SLOTS)
         entity = ""
         direction = ""
         limits = ""
         if limits_packet_ins(identifier):
-            network = networks.get((identifier - OURS.start) // SLOTS)
+            network = networks.get(number)
             tenant = stored.topology.networks[network].tenant if stored and network else ""
             entity = Section.TENANTS.id(tenant) if tenant else ""
             direction = "out"
             limits = "packet-ins"
         elif is_ours(identifier):
-            number, slot = divmod(identifier - OURS.start, SLOTS)
-            direction, limits = METER_SLOT_KINDS[slot] if slot < len(METER_SLOT_KINDS) else ("", "")
             entity = entities.get(number, "")
+            if slot < len(METER_SLOT_KINDS):
+                direction, limits = METER_SLOT_KINDS[slot]
         if entity and names.is_inherited(bridge, ("meter", identifier), EntityId(entity)):
             entity = ""
         yield _build_meter_view(
-            bridge, identifier, value, counts.get(identifier, NO_COUNT),
-            topology=owner.topology if is_ours(identifier) else "", entity=entity, direction=direction,
-            limits=limits, source=stored.sources.get(entity) if stored is not None else None,
-        )  # fmt: skip
+            bridge,
+            identifier,
+            value,
+            counts.get(identifier, NO_COUNT),
+            topology=owner.topology if is_ours(identifier) else "",
+            entity=entity,
+            direction=direction,
+            limits=limits,
+            source=stored.sources.get(entity) if stored is not None else None,
+        )
 
 
 def _build_meter_view(
     bridge: str, identifier: int, value: MeterValue, count: MeterCount, **about: object
 ) -> MeterView:
     unit, rate, burst = meter_parts(value) or ("", 0, 0)
+    dropped_packets, dropped_bytes = count.dropped
     return MeterView.model_validate(
         {
-            "bridge": bridge, "id": identifier, "unit": unit, "rate": rate, "burst": burst,
-            "packets": count.packets, "bytes": count.octets, "dropped_packets": count.dropped[0],
-            "dropped_bytes": count.dropped[1], "flows": count.flows, "age": count.seconds,
-            "foreign": not is_ours(identifier), "config": meter_text(value), **about,
+            "bridge": bridge,
+            "id": identifier,
+            "unit": unit,
+            "rate": rate,
+            "burst": burst,
+            "packets": count.packets,
+            "bytes": count.octets,
+            "dropped_packets": dropped_packets,
+            "dropped_bytes": dropped_bytes,
+            "flows": count.flows,
+            "age": count.seconds,
+            "foreign": not is_ours(identifier),
+            "config": meter_text(value),
+            **about,
         }
-    )  # fmt: skip
+    )
 
 
 def queue_views(
@@ -109,27 +130,35 @@ def queue_views(
             by_port[bridge, port][queue] = count
     views = []
     for entry in queues:
-        number = names.ofports.get(entry.port)
-        spec = names.ports.get(entry.port)
-        port_counts = by_port.get((entry.port.bridge, number or 0), {})
-        if entry.number is None:
-            sent = list(port_counts.values())
-        else:
-            sent = [port_counts[entry.number]] if entry.number in port_counts else []
-        views.append(
-            QueueView(
-                bridge=entry.port.bridge, port=entry.port.name, ofport=number,
-                topology="" if spec is None else spec.owner.topology,
-                entity="" if spec is None else spec.owner.entity, qos=entry.qos, foreign=not entry.ours,
-                queue=entry.number, sender="" if entry.owner is None else entry.owner.entity,
-                config=dict(entry.config),
-                packets=sum(count.packets for count in sent) if sent else None,
-                bytes=sum(count.octets for count in sent) if sent else None,
-                errors=sum(count.errors for count in sent) if sent else None,
-            )
-        )  # fmt: skip
-    return tuple(
-        sorted(views, key=lambda view: (view.bridge, view.port, -1 if view.queue is None else view.queue))
+        ofport = names.ofports.get(entry.port)
+        port_counts = by_port.get((entry.port.bridge, ofport or 0), {})
+        views.append(_build_queue_view(names, entry, port_counts))
+    # The view of a whole port has no queue ID, and comes before the views of the port's queues.
+    views.sort(key=lambda view: (view.bridge, view.port, -1 if view.queue is None else view.queue))
+    return tuple(views)
+
+
+def _build_queue_view(names: HostNames, entry: PortQueue, port_counts: Mapping[int, QueueCount]) -> QueueView:
+    """Describe one queue. An entry without a queue ID stands for the port, and adds up all its queues."""
+    spec = names.ports.get(entry.port)
+    if entry.number is None:
+        sent = list(port_counts.values())
+    else:
+        sent = [port_counts[entry.number]] if entry.number in port_counts else []
+    return QueueView(
+        bridge=entry.port.bridge,
+        port=entry.port.name,
+        ofport=names.ofports.get(entry.port),
+        topology="" if spec is None else spec.owner.topology,
+        entity="" if spec is None else spec.owner.entity,
+        qos=entry.qos,
+        foreign=not entry.ours,
+        queue=entry.number,
+        sender="" if entry.owner is None else entry.owner.entity,
+        config=dict(entry.config),
+        packets=sum(count.packets for count in sent) if sent else None,
+        bytes=sum(count.octets for count in sent) if sent else None,
+        errors=sum(count.errors for count in sent) if sent else None,
     )
 
 

@@ -80,10 +80,10 @@ def _check_gateway_subnet(
         message = f"subnet {subnet} already has the gateway {seen[subnet]}"
         yield Issue(path, message, "keep only one gateway for each subnet")
     seen.setdefault(subnet, text)
-    is_reserved = address == subnet.network_address or (
-        address.version == 4 and address == subnet.broadcast_address
-    )
-    if is_reserved and subnet.prefixlen < subnet.max_prefixlen - 1:
+    is_broadcast = address.version == 4 and address == subnet.broadcast_address
+    # In a /31 or /127 subnet and in a single-address subnet, every address is usable (RFC 3021, RFC 6164).
+    has_reserved_addresses = subnet.prefixlen < subnet.max_prefixlen - 1
+    if has_reserved_addresses and (address == subnet.network_address or is_broadcast):
         yield Issue(
             path,
             f"gateway address {text} is the network or broadcast address of subnet {subnet}",
@@ -205,28 +205,28 @@ def check_subnet_overlaps(subject: Subject) -> Iterator[Issue]:
                 subnets += [
                     _RouterSubnet(subnet, number, network) for subnet in routed_subnets(networks[network])
                 ]
-        enclosing: list[_RouterSubnet] = []
-        # Two subnets overlap only if one subnet contains the other. Sorting puts the larger subnet first.
-        for entry in sorted(subnets, key=lambda item: (item.subnet.version, item.subnet, item.position)):
-            while enclosing and not _overlap(entry.subnet, enclosing[-1].subnet):
-                enclosing.pop()
-            for outer_entry in enclosing:
-                first, second = sorted((entry, outer_entry), key=lambda item: item.position)
-                if networks[first.network].tenant != networks[second.network].tenant:
-                    message = (
-                        f"subnet {second.subnet} of network '{second.network}' overlaps subnet "
-                        f"{first.subnet} of network '{first.network}'"
-                    )
-                    path: Path = ("routers", name, "networks", second.position)
-                    yield Issue(
-                        path,
-                        message,
-                        (
-                            "use subnets that do not overlap, because a router selects the network by the "
-                            "destination address"
-                        ),
-                    )
-            enclosing.append(entry)
+        for first, second in _find_overlaps(subnets):
+            if networks[first.network].tenant != networks[second.network].tenant:
+                yield Issue(
+                    ("routers", name, "networks", second.position),
+                    f"subnet {second.subnet} of network '{second.network}' overlaps subnet "
+                    f"{first.subnet} of network '{first.network}'",
+                    "use subnets that do not overlap, because a router selects the network by the "
+                    "destination address",
+                )
+
+
+def _find_overlaps(subnets: Sequence[_RouterSubnet]) -> Iterator[tuple[_RouterSubnet, _RouterSubnet]]:
+    """Yield each pair of overlapping subnets. Within a pair, the order is that of the router's list."""
+    enclosing: list[_RouterSubnet] = []
+    # Two subnets overlap only if one subnet contains the other. Sorting puts the larger subnet first.
+    for entry in sorted(subnets, key=lambda item: (item.subnet.version, item.subnet, item.position)):
+        while enclosing and not _overlap(entry.subnet, enclosing[-1].subnet):
+            enclosing.pop()
+        for outer_entry in enclosing:
+            first, second = sorted((entry, outer_entry), key=lambda item: item.position)
+            yield first, second
+        enclosing.append(entry)
 
 
 def _overlap(some: AnyNetwork, other: AnyNetwork) -> bool:
@@ -234,32 +234,38 @@ def _overlap(some: AnyNetwork, other: AnyNetwork) -> bool:
 
 
 def routes(subject: Subject) -> Iterator[Issue]:
+    """Check each static route, and that the routes of a router agree about each next hop."""
     for name, router in subject.topology.routers.items():
-        seen: set[str] = set()
-        macs: dict[str, str] = {}
-        places: dict[str, str | None] = {}
-        subnets = RoutedSubnets(subject.topology, router) if router.routes else None
+        if not router.routes:
+            continue
+        destinations: set[str] = set()
+        mac_by_hop: dict[str, str] = {}
+        network_by_hop: dict[str, str] = {}
+        subnets = RoutedSubnets(subject.topology, router)
         for number, route in enumerate(router.routes):
             path: Path = ("routers", name, "routes", number)
-            if route.to in seen:
+            if route.to in destinations:
                 yield Issue(
                     (*path, "to"),
                     f"the router already has a route to destination {route.to}",
                     "remove one of the two routes",
                 )
-            seen.add(route.to)
-            if subnets is not None:
-                yield from _check_shadowed_subnets(subnets, route, path)
-                yield from _check_next_hop(subject, router, subnets, route, path)
-            place = next_hop_network(subject.topology, router, route)
-            if place and places.setdefault(route.via, place) != place:
-                message = f"another route has next hop {route.via} in network '{places[route.via]}'"
-                yield Issue((*path, "via"), message, "use another address of one of the two next hops")
-            if route.mac is not None and macs.setdefault(route.via, route.mac) != route.mac:
-                message = f"another route already sets MAC address {macs[route.via]} for next hop {route.via}"
-                yield Issue(
-                    (*path, "mac"), message, "use the same MAC address in all routes with this next hop"
-                )
+            destinations.add(route.to)
+            yield from _check_shadowed_subnets(subnets, route, path)
+            yield from _check_next_hop(subject, router, subnets, route, path)
+            network = next_hop_network(subject.topology, router, route)
+            if network:
+                first_network = network_by_hop.setdefault(route.via, network)
+                if network != first_network:
+                    message = f"another route has next hop {route.via} in network '{first_network}'"
+                    yield Issue((*path, "via"), message, "use another address of one of the two next hops")
+            if route.mac is not None:
+                first_mac = mac_by_hop.setdefault(route.via, route.mac)
+                if route.mac != first_mac:
+                    message = f"another route already sets MAC address {first_mac} for next hop {route.via}"
+                    yield Issue(
+                        (*path, "mac"), message, "use the same MAC address in all routes with this next hop"
+                    )
 
 
 def _check_shadowed_subnets(subnets: RoutedSubnets, route: RouterRoute, path: Path) -> Iterator[Issue]:
@@ -300,7 +306,7 @@ def _check_next_hop(
         return
     containing = next((name for name, _ in subnets.around(ip_network(route.via))), None)
     # Use the network whose subnet contains the next hop, unless the route names a network.
-    network = next_hop_network(topology, router, route) if route.network or not containing else containing
+    network = containing if containing and not route.network else next_hop_network(topology, router, route)
     if route.network is not None and route.network not in networks_of(router):
         yield Issue(
             (*path, "network"),
@@ -312,10 +318,7 @@ def _check_next_hop(
             yield Issue(
                 via_path,
                 f"next hop {via} is not in any network of this router",
-                f"choose a next hop in one of these subnets: {list_some(subnets.all)}. If the address is "
-                f"right, name its network, as in 'network: {networks_of(router)[-1]}'"
-                if networks_of(router)
-                else "list the router's networks under 'networks'",
+                _suggest_next_hop(router, subnets),
             )
     elif containing not in (None, network):
         message = f"next hop {via} is in network '{containing}', not in network '{network}'"
@@ -338,9 +341,20 @@ def _check_next_hop(
         yield from _check_next_hop_location(subject, route, network, path)
 
 
+def _suggest_next_hop(router: Router, subnets: RoutedSubnets) -> str:
+    networks = networks_of(router)
+    if not networks:
+        return "list the router's networks under 'networks'"
+    return (
+        f"choose a next hop in one of these subnets: {list_some(subnets.all)}. If the address is "
+        f"right, name its network, as in 'network: {networks[-1]}'"
+    )
+
+
 def _check_next_hop_location(
     subject: Subject, route: RouterRoute, network: str, path: Path
 ) -> Iterator[Issue]:
+    """Check that the next hop is an endpoint, a virtual IP of endpoints, or a device on the only LAN."""
     owner = subject.addresses.get((network, ip_address(route.via)))
     if owner is not None and route.mac is not None:
         yield Issue(
@@ -348,15 +362,16 @@ def _check_next_hop_location(
             f"the next hop is endpoint '{owner}', so its MAC address is already known",
             "remove 'mac' from the route",
         )
-    floating = subject.allowed.get((network, ip_address(route.via)), ())
-    if owner is not None or (floating and route.mac is None):
-        ends = floating if owner is None else (owner, *floating)
+    virtual_ip_users = subject.allowed.get((network, ip_address(route.via)), ())
+    if owner is not None or (virtual_ip_users and route.mac is None):
+        ends = virtual_ip_users if owner is None else (owner, *virtual_ip_users)
         for end in dict.fromkeys(ends):
             yield from _check_next_hop_port_security(subject, route, end, path)
         return
     uplinks = subject.uplinks.get(network, ())
     lans = subject.wires.lans.get(network, {})
-    if len({lans.get(uplink, uplink) for uplink in uplinks}) != 1:
+    ways_out = {lans.get(uplink, uplink) for uplink in uplinks}  # The uplinks to one LAN count as one way.
+    if len(ways_out) != 1:
         if uplinks:
             message = (
                 f"cannot locate next hop {route.via}: no endpoint declares this address. Network "

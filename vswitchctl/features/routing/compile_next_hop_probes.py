@@ -35,10 +35,13 @@ class NextHopProbes:
         self._ofports = ofports
         self._topology = plan.topology
         self._routing = routing
+        self._endpoints_by_network: dict[str, dict[str, str]] = {}
         self._probes: dict[str, list[NextHopProbe]] = defaultdict(list)
         self._next_hops: dict[str | None, list[tuple[str, str]]] = defaultdict(list)
+        """The (router, next hop address) pairs of each network."""
         for name, router in plan.topology.routers.items():
-            for via, route in {route.via: route for route in router.routes}.items():
+            route_by_hop = {route.via: route for route in router.routes}
+            for via, route in route_by_hop.items():
                 self._next_hops[next_hop_network(plan.topology, router, route)].append((name, via))
 
     def of_bridge(self, bridge: str) -> tuple[NextHopProbe, ...]:
@@ -56,38 +59,44 @@ class NextHopProbes:
         topology = self._topology
         tag = self._plan.tags[network]
         routers = dict.fromkeys(name for name, _ in self._next_hops[network])
-        macs = {via: mac for name in routers for via, mac in declared_macs(topology.routers[name]).items()}
+        macs: dict[str, str] = {}
+        for name in routers:
+            macs |= declared_macs(topology.routers[name])
         uplinks_by_mac: dict[int, list[str]] = defaultdict(list)
         for hop in outside:
             uplinks_by_mac[hop.mac].append(hop.uplink)
         learned_hops = _index_learned_hops(learned, tag)
-        endpoints: Mapping[str, str] | None = None
         for name, via in self._next_hops[network]:
-            address = ip_address(via)
-            owner = self._plan.owner(Section.ROUTERS.id(name))
-            gateway = (
-                int(gateway_towards(topology.networks[network], address) or 0),
-                self._routing.gateways[tag],
-            )
-            unplaced = NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
+            unplaced = self._describe_probe(name, network, via)
             mac = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
             if mac in uplinks_by_mac:
                 probes = []
                 declared_mac = mac if via in macs else 0
                 for uplink in uplinks_by_mac[mac]:
-                    for probe in self._at_end(unplaced, uplink, declared_mac):
+                    for probe in self._at_port_towards(unplaced, uplink, declared_mac):
                         learned_hop = learned_hops.get((probe.bridge, probe.ofport, mac))
                         probes.append(replace(probe, learned=learned_hop))
             else:
-                probes = list(self._at_virtual_ip(unplaced))
-                if not probes:
-                    if endpoints is None:
-                        endpoints = self._endpoints(network)
-                    end = endpoints.get(via)
-                    if end is not None:
-                        probes = list(self._at_end(unplaced, end, mac_number(topology.endpoint_mac(end))))
+                probes = list(self._at_virtual_ip(unplaced)) or list(self._at_endpoint(unplaced, via))
             for probe in probes:
                 self._probes[probe.bridge].append(replace(probe, sources=tuple(self._sources(probe))))
+
+    def _describe_probe(self, router: str, network: str, via: str) -> NextHopProbe:
+        """Return the probe of a next hop, still without a bridge. The `_at_*` methods place it on bridges."""
+        address = ip_address(via)
+        tag = self._plan.tags[network]
+        owner = self._plan.owner(Section.ROUTERS.id(router))
+        gateway_ip = int(gateway_towards(self._topology.networks[network], address) or 0)
+        gateway = gateway_ip, self._routing.gateways[tag]
+        return NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
+
+    def _at_endpoint(self, probe: NextHopProbe, via: str) -> Iterator[NextHopProbe]:
+        """Yield the probes for a next hop that is the declared address of an endpoint."""
+        if probe.network not in self._endpoints_by_network:
+            self._endpoints_by_network[probe.network] = self._endpoints(probe.network)
+        end = self._endpoints_by_network[probe.network].get(via)
+        if end is not None:
+            yield from self._at_port_towards(probe, end, mac_number(self._topology.endpoint_mac(end)))
 
     def _endpoints(self, network: str) -> dict[str, str]:
         """Map each declared IP address in a network to the name of its endpoint."""
@@ -98,7 +107,7 @@ class NextHopProbes:
                     ends[strip_prefix_length(text)] = end
         return ends
 
-    def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
+    def _at_port_towards(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
         """Yield a copy of `probe` for each local bridge that connects to the endpoint or uplink `end`.
 
         The connection may be direct or through a Linux bridge.

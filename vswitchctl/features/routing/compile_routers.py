@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
@@ -34,6 +34,9 @@ from vswitchctl.topology.queries.virtual_ips import allowed_addresses, find_virt
 
 EntryBridges = frozenset[str]
 """The names of a router's ingress bridges. Packets are routed on the bridge where they enter."""
+
+_AddressKey = tuple[int, int, int]
+"""An IP address in a network, as (VLAN tag, IP version, address)."""
 
 
 class RouterPlan:
@@ -107,8 +110,9 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
                 routes.append((name, route))
     if not routes:
         return
-    macs = {via: mac for router in routers.values() for via, mac in declared_macs(router).items()}
+    macs = _merge_declared_macs(routers.values())
     hops_with_mac = {ip_address(via) for via in macs}
+    # An allowed address is a virtual IP of endpoints, unless a route declares a MAC address for it.
     virtual_ips = _allowed_host_addresses(topology, network) - hops_with_mac
     endpoint_ips = _declared_addresses(topology, network) | virtual_ips
     for name, route in routes:
@@ -127,6 +131,13 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
 def declared_macs(router: Router) -> dict[str, str]:
     """Map the IP address of each next hop to its MAC address, if a route declares the MAC address."""
     return {route.via: route.mac for route in router.routes if route.mac is not None}
+
+
+def _merge_declared_macs(routers: Iterable[Router]) -> dict[str, str]:
+    macs: dict[str, str] = {}
+    for router in routers:
+        macs |= declared_macs(router)
+    return macs
 
 
 def _declared_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
@@ -162,42 +173,57 @@ def _compile_router(
     )
     floating = RouterVirtualIps(topology, router, tags, ranges)
     neighbours = _neighbours(topology, router, tags, owner)
-    macs = {(entry.tag, entry.version, entry.address): entry.mac for entry in neighbours}
+    # A next hop whose route declares a MAC address is not treated as a virtual IP.
     hops_with_mac = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
     virtual_ips = {
         (tag, version, address)
         for tag, version, address in floating.single
         if (version, address) not in hops_with_mac
     }
+    macs = {_address_key(entry): entry.mac for entry in neighbours}
     macs |= dict.fromkeys(virtual_ips, 0)  # A virtual IP has no fixed MAC address.
-    for route in routes_to_outside(topology, router, 4):
-        hop = tags[router.outside or ""], 4, int(ip_address(route.via))
-        macs[hop] = mac_number(topology.nat_hop_mac(name, route.via))
-    for route in routes_to_outside(topology, router, 6):
-        hop = tags[router.outside or ""], 6, int(ip_address(route.via))
-        macs[hop] = mac_number(_outside_hop_mac(topology, router, route.via))
+    macs |= _outside_hop_macs(topology, name, router, tags)
+    routes = (
+        *_compile_routes(topology, router, tags, macs),
+        *_connected_routes(topology, name, router, tags),
+    )
+    fixed_neighbours = [entry for entry in neighbours if _address_key(entry) not in virtual_ips]
     return SwitchRouter(
-        number,
-        owner,
-        networks,
-        (*_compile_routes(topology, router, tags, macs), *_connected_routes(topology, name, router, tags)),
-        tuple(
-            entry
-            for entry in sorted(neighbours, key=lambda entry: (entry.tag, entry.version, entry.address))
-            if (entry.tag, entry.version, entry.address) not in virtual_ips
-        ),
-        floating.ranges,
-        floating.sources,
+        number=number,
+        owner=owner,
+        networks=networks,
+        routes=routes,
+        neighbours=tuple(sorted(fixed_neighbours, key=_address_key)),
+        floating=floating.ranges,
+        sources=floating.sources,
     )
 
 
-def _outside_hop_mac(topology: Topology, router: Router, via: str) -> str:
+def _address_key(entry: Neighbour) -> _AddressKey:
+    return entry.tag, entry.version, entry.address
+
+
+def _outside_hop_macs(
+    topology: Topology, name: str, router: Router, tags: Mapping[str, int]
+) -> dict[_AddressKey, int]:
+    """Return the MAC address of each next hop in the outside network. IPv4 has a placeholder until NAT."""
+    outside = router.outside or ""
+    macs: dict[_AddressKey, int] = {}
+    for route in routes_to_outside(topology, router, 4):
+        macs[tags[outside], 4, int(ip_address(route.via))] = mac_number(topology.nat_hop_mac(name, route.via))
+    for route in routes_to_outside(topology, router, 6):
+        mac = _find_ipv6_hop_mac(topology, router, route.via)
+        macs[tags[outside], 6, int(ip_address(route.via))] = mac_number(mac)
+    return macs
+
+
+def _find_ipv6_hop_mac(topology: Topology, router: Router, via: str) -> str:
     """Return the MAC address of an IPv6 next hop in the outside network, or its placeholder."""
     for end, interface in topology.endpoints().items():
         if interface.network == router.outside and via in map(strip_prefix_length, interface.ip):
             return topology.endpoint_mac(end)
     sharing = (other for other in topology.routers.values() if other.outside == router.outside)
-    macs = {address: mac for other in sharing for address, mac in declared_macs(other).items()}
+    macs = _merge_declared_macs(sharing)
     return macs.get(via) or topology.next_hop_mac(router.outside or "", via)
 
 
@@ -259,7 +285,7 @@ def _connected_routes(
 
 
 def _compile_routes(
-    topology: Topology, router: Router, tags: Mapping[str, int], macs: Mapping[tuple[int, int, int], int]
+    topology: Topology, router: Router, tags: Mapping[str, int], macs: Mapping[_AddressKey, int]
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
 

@@ -30,6 +30,7 @@ class RouterVirtualIps:
         tags: Mapping[str, int],
         found: Mapping[str, tuple[AnyNetwork, ...]],
     ) -> None:
+        # The keys remove duplicates, of which the first one wins, and define the order of the results.
         ranges = dict[tuple[int, int, Prefix], FloatingRange]()
         sources = dict[tuple[int, int, Prefix, int], FloatingSource]()
         for network in router.networks:
@@ -65,13 +66,18 @@ def _shared_addresses(members: list[tuple[str, Interface]]) -> Iterator[tuple[st
     for end, interface in members:
         for text in interface.ip:
             own_address = host_range(text)
-            if any(addresses.covers(own_address) and ends != {end} for addresses, ends in users.items()):
+            allowed_users = (ends for addresses, ends in users.items() if addresses.covers(own_address))
+            if any(ends != {end} for ends in allowed_users):
                 yield end, strip_prefix_length(text)
 
 
 def _virtual_ip_ranges(
     topology: Topology, network: str, tag: int, ranges: tuple[AnyNetwork, ...]
 ) -> Iterator[FloatingRange]:
+    """Yield the declared addresses that interfaces share, and then the other virtual IP prefixes.
+
+    A shared address has the MAC address of the interface that declares it, whereas the others have none.
+    """
     subnets = routed_subnets(topology.networks[network])
     members = _network_interfaces(topology, network)
     for end, text in _shared_addresses(members):
@@ -93,6 +99,18 @@ def _virtual_ip_ranges(
         yield FloatingRange(tag, ip_range.version, prefix, int(gateway), None, owner)
 
 
+def _list_address_pairs(interface: Interface, own_mac: str, shared_ips: list[str]) -> list[tuple[str, str]]:
+    """Return the (MAC address, IP prefix) pairs of an interface's shared addresses and `allowed` entries.
+
+    An entry without `mac` applies to the interface's own MAC address, and one without `ip` to `shared_ips`.
+    """
+    pairs = [(own_mac, text) for text in shared_ips]
+    for pair in interface.allowed:
+        prefixes = [pair.ip] if pair.ip else shared_ips
+        pairs += [(pair.mac or own_mac, prefix) for prefix in prefixes]
+    return pairs
+
+
 def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
     """Yield each (MAC address, virtual IP prefix) pair from which an interface may send packets.
 
@@ -107,11 +125,7 @@ def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[
     for end, interface in members:
         mac = topology.endpoint_mac(end)
         owner = Owner(topology.name, Section.INTERFACES.id(end))
-        pairs = [(mac, text) for text in shared_ips[end]]
-        for pair in interface.allowed:
-            texts = [pair.ip] if pair.ip else shared_ips[end]
-            pairs += [(pair.mac or mac, text) for text in texts]
-        for sender, text in pairs:
+        for sender, text in _list_address_pairs(interface, mac, shared_ips[end]):
             for ip_range in intersect_with_subnets(ip_network(text), subnets):
                 prefix = int(ip_range.network_address), ip_range.prefixlen
                 yield FloatingSource(tag, ip_range.version, prefix, mac_number(sender), gateway, owner)

@@ -49,7 +49,8 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[He
 
 
 def _can_send(probe: NextHopProbe) -> bool:
-    return bool(probe.ofport or not probe.end)
+    is_virtual_ip = not probe.end  # Such a probe is not tied to one port.
+    return is_virtual_ip or bool(probe.ofport)
 
 
 def judge_next_hops(
@@ -66,9 +67,9 @@ def judge_next_hops(
     for (owner, address), probes in probes_by_hop.items():
         probe = probes[0]
         host = snapshot.host
-        name = str((IPv4Address if probe.version == 4 else IPv6Address)(probe.address))
+        name = str(IPv4Address(probe.address) if probe.version == 4 else IPv6Address(probe.address))
         view = partial(HealthView, topology=owner.topology, entity=owner.entity, kind="next-hop", name=name)
-        error = next((errors[probe.bridge] for probe in probes if probe.bridge in errors), None)
+        error = next((errors[sent.bridge] for sent in probes if sent.bridge in errors), None)
         if address in replied:
             yield view(health=Health.OK)
         elif error is not None:
@@ -153,33 +154,41 @@ def _create(sources: HealthSources) -> FeatureHealth:
     )
 
 
+def _list_local_addresses(stored: Stored, host: str) -> set[tuple[str, str]]:
+    """Return (network, IP address) for each declared address of an endpoint on `host`."""
+    hosts = daemons(stored.topology)
+    addresses = set[tuple[str, str]]()
+    for end, interface in stored.topology.endpoints().items():
+        endpoint_host = hosts.get(split_end(end).node) or stored.home
+        if endpoint_host == host:
+            addresses.update((interface.network, strip_prefix_length(text)) for text in interface.ip)
+    return addresses
+
+
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:
     """Count the next hops behind this host's uplinks, and those that are endpoints on this host."""
     topology = stored.topology
     uplinks = layout_of(infrastructure(topology), stored.home or host).uplinks
-    hops = {
-        (name, next_hop_network(topology, router, route), route.via, route.mac)
+    routes = [
+        (name, next_hop_network(topology, router, route), route)
         for name, router in topology.routers.items()
         for route in router.routes
-    }
-    if not hops:
+    ]
+    if not routes:
         return
-    hosts = daemons(topology)
-    local_addresses = set[tuple[str, str]]()
-    for end, interface in topology.endpoints().items():
-        if (hosts.get(split_end(end).node) or stored.home) == host:
-            local_addresses.update((interface.network, strip_prefix_length(text)) for text in interface.ip)
-    local_macs = set[tuple[str, int]]()
-    for network in {network for _, network, _, _ in hops if network}:
-        for hop in outside_hops(topology, network):
+    local_addresses = _list_local_addresses(stored, host)
+    macs_behind_uplinks = set[tuple[str, int]]()
+    for hop_network in {network for _, network, _ in routes if network}:
+        for hop in outside_hops(topology, hop_network):
             if hop.uplink in uplinks and uplinks[hop.uplink].host == host:
-                local_macs.add((network, hop.mac))
-
-    def is_probed(network: str, via: str, mac: str | None) -> bool:
-        number = mac_number(mac or topology.next_hop_mac(network, via))
-        return (network, via) in local_addresses or (network, number) in local_macs
-
-    probed = {(name, net, via) for name, net, via, mac in hops if net and is_probed(net, via, mac)}
+                macs_behind_uplinks.add((hop_network, hop.mac))
+    probed = set[tuple[str, str, str]]()
+    for name, network, route in routes:
+        if not network:
+            continue
+        mac = mac_number(route.mac or topology.next_hop_mac(network, route.via))
+        if (network, route.via) in local_addresses or (network, mac) in macs_behind_uplinks:
+            probed.add((name, network, route.via))
     yield "next-hop", len(probed)
 
 

@@ -81,6 +81,7 @@ def holders(topology: Topology, cache: Items | None = None) -> dict[Address, Hol
         owners |= items.get_group(
             network, _network_holders, topology.name, members, attached.get(network, {})
         )
+    # Leave out what the gateways do not depend on, so that a change of those parts keeps the cached result.
     settings = topology.model_copy(update={"nodes": {}, "links": (), "acls": {}, "groups": {}})
     return owners | items.get(None, _gateway_holders, settings)
 
@@ -89,6 +90,7 @@ def _network_holders(
     items: Items, topology: str, members: Sequence[NetworkEndpoint], switches: Mapping[str, str]
 ) -> dict[Address, Holder]:
     interfaces = {f"{name}:{key}": node.interfaces[key] for name, key, node in members}
+    # All interfaces are in one network, so the mapping of shared ranges has at most one value.
     shared = next(iter(shared_ranges(interfaces.items()).values()), ())
     owners: dict[Address, Holder] = {}
     for end, member in zip(interfaces, members, strict=True):
@@ -103,6 +105,7 @@ def _interface_holders(
     name, key, node = member
     end = f"{name}:{key}"
     interface = node.interfaces[key]
+    # A topology with only this node derives the same MAC address, and keeps the cache key small.
     mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology, "nodes": {name: node}}).endpoint_mac(end)
     holder = Holder(mac_number(mac), switch, end, interface.router)
     addresses = exclusive_addresses(end, map(host_range, interface.ip), shared)

@@ -42,6 +42,7 @@ class _BridgeProbes:
         self._openflow = openflow
         self._bridge = bridge
         self.waiting = {probe: tuple(reply_flows(probe)) for probe in probes}
+        """Maps each unanswered probe to the flows that count its replies."""
         self._requests = {probe: request(probe) for probe in probes}
         self._packets_before, _ = self._read()
 
@@ -76,6 +77,17 @@ class _BridgeProbes:
         }
 
 
+def _send_requests(bridges: Mapping[str, _BridgeProbes]) -> dict[str, Unreachable]:
+    """Send the unanswered probes of each bridge, and return an error for each unreachable bridge."""
+    errors = {}
+    for name, bridge in bridges.items():
+        try:
+            bridge.send()
+        except Unreachable as error:
+            errors[name] = error
+    return errors
+
+
 def probe_next_hops(
     probes: Collection[NextHopProbe], openflow_of: Callable[[str], OpenFlowDriver]
 ) -> tuple[set[Address], dict[str, Unreachable]]:
@@ -99,14 +111,12 @@ def probe_next_hops(
         now = time.monotonic()
         if next_request <= now < began + PROBE_TIMEOUT:
             next_request = now + PROBE_INTERVAL
-            for name, bridge in bridges.items():
-                try:
-                    bridge.send()
-                except Unreachable as error:
-                    errors[name] = error
+            errors |= _send_requests(bridges)
             bridges = {name: bridge for name, bridge in bridges.items() if name not in errors}
         # Poll, because Open vSwitch does not report counter changes.
-        next_poll = min(now + interval, next_request if next_request > now else deadline, deadline)
+        next_poll = min(now + interval, deadline)
+        if next_request > now:  # Wake up in time for the next round of requests.
+            next_poll = min(next_poll, next_request)
         time.sleep(max(0.0, next_poll - now))
         interval = min(2 * interval, PROBE_INTERVAL)
         for name, bridge in bridges.items():

@@ -54,6 +54,7 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     name = context.names(first).routers.get(walk.register(ROUTER, first), "")
     is_router = name in context.topology.routers
     router_owner = Owner(context.topology.name, Section.ROUTERS.id(name))
+    # An owner is (entity, rule). The rule is the 1-based number of a route, or 0 for the router as a whole.
     owner = (router_owner, 0) if is_router else None
     router = (f"router {name}" if is_router else f"the gateway of network {name}") + context.line(owner)
     if context.dropping_step in steps:
@@ -61,14 +62,15 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
         return context.stage_at("router", number, _explain_router_drop(context, number, router), owner)
     if leads_to(walk.steps[first], ACL_SET_TO, CT_TO):
         return context.stage_at("router", first, f"{router} replies to the echo request", owner)
-    last = [number for number in steps if walk.steps[number].table in (ROUTE.id, MTU.id)][-1]
+    last = [number for number in steps if walk.steps[number].table in ROUTE_TABLE_IDS][-1]
     origin = context.network(walk.before[first])
     target = context.network(last)
     cause = context.cause(last)
     routes = context.topology.routers[name].routes if is_router else ()
     flow_owner, route_number = cause or (None, 0)
     is_router_flow = flow_owner == router_owner
-    if not is_router_flow or not 0 < route_number <= len(routes):
+    is_static_route = is_router_flow and 0 < route_number <= len(routes)
+    if not is_static_route:
         text = f"{router} routes the packet from network {origin} to network {target}"
         return context.stage_at("router", last, text, owner)
     route = routes[route_number - 1]
@@ -88,11 +90,21 @@ def _explain_router_drop(context: Context, number: int, router: str) -> str:
             f"dropped: {router} knows no interface with address {address} in network "
             f"{context.network(number)}"
         )
+    if step.table == MTU.id:
+        return context.decision.sentence
     if step.table != ROUTE.id:
-        return context.decision.sentence if step.table == MTU.id else f"dropped: {context.decision.reason}"
+        return f"dropped: {context.decision.reason}"
+    return _explain_lookup_drop(context, number, router, address)
+
+
+def _explain_lookup_drop(context: Context, number: int, router: str, address: str) -> str:
+    """Explain a drop in the routing table from the match of the flow that dropped the packet."""
+    step = context.walk.steps[number]
     if "nw_ttl=" in step.match:
         return f"dropped: the packet's TTL expires at {router}"
-    if step.priority is None or (context.walk.register(PUNT_REASON, number) & 0xFF) == Opcode.NO_ROUTE:
+    is_table_miss = step.priority is None
+    # The lowest byte of the register holds the reason for sending the packet to the daemon.
+    if is_table_miss or (context.walk.register(PUNT_REASON, number) & 0xFF) == Opcode.NO_ROUTE:
         return f"dropped: {router} has no route to {address}"
     if f"={address}" in step.match and f"{ROUTER.field.name}=" in step.match:
         return (
@@ -107,8 +119,11 @@ def _destination_at(context: Context, number: int) -> str:
     """Return the packet's destination address at a trace step, after any earlier NAT."""
     fields = context.packet.fields
     steps = context.walk.way_to(number)
-    changed = [nat.after[0] for nat in context.walk.translations if nat.side == "dst" and nat.step in steps]
-    return changed[-1] if changed else fields.get("nw_dst") or fields.get("ipv6_dst", "")
+    for nat in reversed(context.walk.translations):
+        if nat.side == "dst" and nat.step in steps:
+            translated_address, _ = nat.after
+            return translated_address
+    return fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
 def _explain_unrouted(drop: Drop) -> Decision:
@@ -135,6 +150,7 @@ def _explain_unresolved(drop: Drop) -> Decision:
         for number in walk.way_to(last)
         if walk.steps[number].table in ROUTE_TABLE_IDS
     ]
+    # Only the flow of a static route has a rule number.
     routes = [(owner, rule) for owner, rule in filter(None, owners) if rule]
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     target = f"the next hop of {origins.rule_words(*routes[0])}" if routes else address
@@ -154,14 +170,14 @@ def _explain_too_large(drop: Drop) -> Decision:
     last = drop.last
     source = drop.source
     route = walk.steps[walk.before[last]]
-    longest = _LENGTH_CHECK_PATTERN.search(" ".join(route.actions))
+    length_check = _LENGTH_CHECK_PATTERN.search(" ".join(route.actions))
     cause = origins.owner(route)
     entity = origins.rule_words(*cause) if cause else "the next network"
-    problem = (
-        f"the packet is too large: {entity} accepts packets of at most {int(longest[1]) - ETHERNET} bytes"
-        if longest
-        else f"the packet is too large for {entity}"
-    )
+    if length_check:
+        mtu = int(length_check[1]) - ETHERNET  # The action counts the Ethernet header too.
+        problem = f"the packet is too large: {entity} accepts packets of at most {mtu} bytes"
+    else:
+        problem = f"the packet is too large for {entity}"
     sender = source.end if source.is_end else f"the sender behind {source.end}"
     return Decision("rejected", f"{problem}, so the gateway sends an ICMP error to {sender}", last)
 

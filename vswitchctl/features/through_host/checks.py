@@ -1,4 +1,8 @@
-"""Validate the uplinks with `through_host`, and the routers that use them."""
+"""Validate the uplinks with `through_host`, and the routers that use them.
+
+Such a router reaches the outside through the IP stack of a host, which is its exit. A transit network
+connects the router to that host.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ def check_uplinks(subject: Subject) -> Iterator[Issue]:
     topology = subject.topology
     if subject.lacks("routers"):  # An uplink would look unused if its router has failed to load.
         return
-    issues = list(_check_further_ways(subject))
+    issues = list(_check_routes_and_forwards(subject))
     for name, node in exit_uplinks(topology).items():
         path: Path = ("nodes", name, "through_host")
         routers = group_routers_by_outside_network(topology).get(node.network or "", ())
@@ -41,33 +45,43 @@ def check_uplinks(subject: Subject) -> Iterator[Issue]:
         yield from _check_exits(subject, find_exits(topology))
 
 
-def _check_further_ways(subject: Subject) -> Iterator[Issue]:
-    """Check the routes and the port forwards that lead past the device of the default route."""
+def _check_routes_and_forwards(subject: Subject) -> Iterator[Issue]:
+    """Check the routes and the port forwards that use other devices of the host than its default route."""
     topology = subject.topology
     transit_networks = {node.network for node in exit_uplinks(topology).values()}
     for name, router in topology.routers.items():
         is_exit = router.outside is not None and router.outside in transit_networks
-        for number, route in enumerate(router.routes):
-            if not route.through_host:
-                continue
-            path: Path = ("routers", name, "routes", number)
-            if not is_exit or next_hop_network(topology, router, route) != router.outside:
-                message = "only a route that leads to the router's exit host can have 'through_host'"
-                yield Issue(path, message, "give the router 'through_host', and the route only the key 'to'")
-            elif not ip_network(route.to).prefixlen:
-                yield Issue(path, "this route would open all networks of the host", "list their subnets")
-        for number, forward in enumerate(router.forwards):
-            if forward.host_address is None:
-                continue
-            path = ("routers", name, "forwards", number, "host_address")
-            address = IPv4Address(forward.host_address)
-            if not is_exit:
-                yield Issue(path, "this key needs a router with 'through_host'", "write 'address' instead")
-            elif forward.address:
-                yield Issue(path, "this key conflicts with 'address'", "remove one of the two keys")
-            elif address.is_loopback or address.is_unspecified or address.is_multicast:
-                message = f"the host cannot forward a port of {address}"
-                yield Issue(path, message, "use the address of one of the host's NICs")
+        yield from _check_host_routes(subject, name, router, is_exit)
+        yield from _check_host_addresses(name, router, is_exit)
+
+
+def _check_host_routes(subject: Subject, name: str, router: Router, is_exit: bool) -> Iterator[Issue]:
+    """Check the routes with `through_host`. `is_exit` is true if the router itself leads through a host."""
+    for number, route in enumerate(router.routes):
+        if not route.through_host:
+            continue
+        path: Path = ("routers", name, "routes", number)
+        if not is_exit or next_hop_network(subject.topology, router, route) != router.outside:
+            message = "only a route that leads to the router's exit host can have 'through_host'"
+            yield Issue(path, message, "give the router 'through_host', and the route only the key 'to'")
+        elif ip_network(route.to).prefixlen == 0:
+            yield Issue(path, "this route would open all networks of the host", "list their subnets")
+
+
+def _check_host_addresses(name: str, router: Router, is_exit: bool) -> Iterator[Issue]:
+    """Check the port forwards with `host_address`."""
+    for number, forward in enumerate(router.forwards):
+        if forward.host_address is None:
+            continue
+        path: Path = ("routers", name, "forwards", number, "host_address")
+        address = IPv4Address(forward.host_address)
+        if not is_exit:
+            yield Issue(path, "this key needs a router with 'through_host'", "write 'address' instead")
+        elif forward.address:
+            yield Issue(path, "this key conflicts with 'address'", "remove one of the two keys")
+        elif address.is_loopback or address.is_unspecified or address.is_multicast:
+            message = f"the host cannot forward a port of {address}"
+            yield Issue(path, message, "use the address of one of the host's NICs")
 
 
 def _check_transit_network(subject: Subject, uplink: str, node: Uplink) -> Iterator[Issue]:
@@ -104,56 +118,59 @@ def _check_router(subject: Subject, name: str, router: Router) -> Iterator[Issue
 
 
 def _check_exits(subject: Subject, exits: tuple[Exit, ...]) -> Iterator[Issue]:
-    for found in exits:
-        yield from _check_paths(subject, found)
-        yield from _check_host_ports(subject, found)
-        transit = found.transits[0].subnet
-        for prefix in found.public:
+    for host_exit in exits:
+        yield from _check_paths(subject, host_exit)
+        yield from _check_host_ports(subject, host_exit)
+        transit = host_exit.transits[0].subnet
+        for prefix in host_exit.public:
             if isinstance(prefix, IPv4Network) and prefix.network_address in transit:
                 message = f"address {prefix.network_address} is in the transit subnet {transit}"
-                yield Issue(("routers", found.router), message, "use an address that your provider routes")
+                yield Issue(
+                    ("routers", host_exit.router), message, "use an address that your provider routes"
+                )
     for first, second in combinations(exits, 2):
         if first.host == second.host:
-            yield from _check_sharing(subject, first, second)
+            yield from _check_shared_addresses(first, second)
+            yield from _check_shared_ports(subject, first, second)
 
 
-def _check_paths(subject: Subject, found: Exit) -> Iterator[Issue]:
+def _check_paths(subject: Subject, host_exit: Exit) -> Iterator[Issue]:
     """Check that every bridge of the router's endpoints, and of VMs that join, has a path to the exit."""
-    network = subject.topology.routers[found.router].outside or ""
-    exit_bridge = subject.wires.attached.get(network, {}).get(found.uplink)
+    network = subject.topology.routers[host_exit.router].outside or ""
+    exit_bridge = subject.wires.attached.get(network, {}).get(host_exit.uplink)
     part = subject.partitions.part_of(network)
-    entries = subject.wires.entries[found.router]
+    entries = subject.wires.entries[host_exit.router]
     bridges = sorted(name for name in entries if type(subject.topology.nodes[name]) is Bridge)
-    bridges += subject.joining_entries(found.router)
+    bridges += subject.joining_entries(host_exit.router)
     cut_off = next((name for name in bridges if exit_bridge and part(name) != part(exit_bridge)), None)
     if cut_off is not None:
         yield Issue(
-            ("routers", found.router, "outside"),
+            ("routers", host_exit.router, "outside"),
             f"bridge '{cut_off}' has no path to bridge '{exit_bridge}', which leads to the host",
             "connect the bridges with an overlay or a link, because a VLAN trunk does not carry this path",
             "error" if cut_off in entries else "warning",
         )
 
 
-def _check_host_ports(subject: Subject, found: Exit) -> Iterator[Issue]:
+def _check_host_ports(subject: Subject, host_exit: Exit) -> Iterator[Issue]:
     """Check that no host port takes the host's route to an IPv6 subnet of the router."""
     for placed in subject.interfaces:
-        if (
-            type(placed.node) is HostPort
-            and placement(subject.topology).get(str(placed.path[1])) == found.host
-        ):
+        if type(placed.node) is not HostPort:
+            continue
+        node_name = str(placed.path[1])  # The path begins with ('nodes', NAME).
+        if placement(subject.topology).get(node_name) == host_exit.host:
             subnets = [ip_interface(address).network for address in placed.interface.ip]
-            for subnet, prefix in product(subnets, (*found.public, *found.private)):
+            for subnet, prefix in product(subnets, (*host_exit.public, *host_exit.private)):
                 if subnet.version == prefix.version and subnet.overlaps(prefix):
                     yield Issue(
                         (*placed.path, "ip"),
-                        f"the host already reaches {prefix} through router '{found.router}'",
+                        f"the host already reaches {prefix} through router '{host_exit.router}'",
                         "give the host port no address in that subnet",
                     )
 
 
-def _check_sharing(subject: Subject, first: Exit, second: Exit) -> Iterator[Issue]:
-    """Check that two routers behind one host use different ports and addresses."""
+def _check_shared_addresses(first: Exit, second: Exit) -> Iterator[Issue]:
+    """Check that two routers behind one host use different addresses."""
     path: Path = ("routers", second.router)
     for prefix, other in product((*first.public, *first.private), (*second.public, *second.private)):
         if prefix.version == other.version and prefix.overlaps(other):
@@ -164,6 +181,11 @@ def _check_sharing(subject: Subject, first: Exit, second: Exit) -> Iterator[Issu
                 f"'{first.router}'",
                 "choose another subnet with the key 'transit'" if is_transit else "use other addresses",
             )
+
+
+def _check_shared_ports(subject: Subject, first: Exit, second: Exit) -> Iterator[Issue]:
+    """Check that two routers behind one host forward different ports of the host's address."""
+    path: Path = ("routers", second.router)
     routers = subject.topology.routers
     taken = [
         earlier
@@ -171,13 +193,20 @@ def _check_sharing(subject: Subject, first: Exit, second: Exit) -> Iterator[Issu
         if (earlier.protocol, earlier.port) in first.ports
     ]
     for number, forward in enumerate(routers[second.router].forwards):
-        low, high = forward.ports
-        if (forward.protocol, forward.port) in second.ports and any(
-            earlier.protocol == forward.protocol and earlier.ports[0] <= high and low <= earlier.ports[1]
+        if (forward.protocol, forward.port) not in second.ports:
+            continue  # The port forward does not use the host's address.
+        if any(
+            earlier.protocol == forward.protocol and _ports_overlap(earlier.ports, forward.ports)
             for earlier in taken
         ):
             message = f"router '{first.router}' already forwards port {forward.port} of the host's address"
             yield Issue((*path, "forwards", number, "port"), message, "choose another port")
+
+
+def _ports_overlap(some: tuple[int, int], other: tuple[int, int]) -> bool:
+    first, last = some
+    other_first, other_last = other
+    return first <= other_last and other_first <= last
 
 
 HOOKS = CheckHooks(layout=(check_uplinks,))

@@ -48,17 +48,26 @@ def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
     places = placement(topology)
     peer_ends = _group_tunnel_ends(topology)
     underlay = tunnel_addresses(topology)
-    addresses = {name: inner_address(name) for name in underlay} if encrypted_overlays(topology) else underlay
+    addresses = underlay
+    if encrypted_overlays(topology):  # The tunnels then run between the addresses inside WireGuard.
+        addresses = {name: inner_address(name) for name in underlay}
     for end in tunnel_ends(topology):
         if end.bridge not in here.nodes:
             continue
         for remote_end in peer_ends[end.mesh or end.link]:
-            if places.get(remote_end.bridge, host) == host:
+            peer = places.get(remote_end.bridge, host)
+            if peer == host:
                 continue
-            peer = places[remote_end.bridge]
             spec = TunnelSpec(addresses.get(host, ""), addresses.get(peer, ""), end.port)
             owner = Owner(topology.name, Section.LINKS.id(link_name(topology.links[end.link])))
-            yield Tunnel(end.bridge, remote_end.bridge, end.kind, spec, owner, underlay.get(peer, ""))
+            yield Tunnel(
+                bridge=end.bridge,
+                towards=remote_end.bridge,
+                kind=end.kind,
+                spec=spec,
+                owner=owner,
+                peer_address=underlay.get(peer, ""),
+            )
 
 
 def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
@@ -104,7 +113,8 @@ def _route_to(host: Host, remote: str) -> RouteSpec:
     An endpoint in the host's own subnet needs no next hop.
     """
     target = ip_address(remote)
-    routes = [(ip_interface(host.address or remote).network, "")]
+    own_subnet = ip_interface(host.address or remote).network
+    routes = [(own_subnet, "")]  # Each route is (destination, next hop).
     routes += [(ip_network(route.to), route.via) for route in host.routes]
     matches = [(subnet.prefixlen, via) for subnet, via in routes if target in subnet]
     _, next_hop = max(matches, default=(0, ""))
@@ -135,6 +145,7 @@ def _add_ports(builder: WiringBuilder, local_tunnels: tuple[Topology, Sequence[T
 def _tunnel_ports(
     local_tunnels: tuple[Topology, Sequence[Tunnel]], wiring: Wiring
 ) -> dict[PortKey, tuple[str, str, str]]:
+    """Map each tunnel port to its topology and the two bridges that the tunnel connects."""
     layout, ports = local_tunnels
     return {
         wiring.ports[tunnel.bridge, tunnel.towards]: (layout.name, *pair(tunnel.bridge, tunnel.towards))

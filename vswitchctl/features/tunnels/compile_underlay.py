@@ -37,7 +37,10 @@ def needs_bridge(ends: TunnelEnds) -> bool:
 
 
 class _UnderlayFacts(NamedTuple):
-    """The state of this host's underlay devices, and the tunnel endpoints to configure on them."""
+    """The state of this host's underlay devices, and the tunnel endpoints to configure on them.
+
+    `ofports` and `devices` are keyed by device name. `pending` says why a host's tunnels cannot work yet.
+    """
 
     ends: Sequence[TunnelEnds]
     ofports: Mapping[str, int | None]
@@ -51,6 +54,7 @@ def _underlay_facts(
 ) -> _UnderlayFacts:
     names = {end.device for end in ends if end.device}
     numbers = {name: ofports.get(PortKey(underlay_bridge(name), name)) for name in names}
+    # Leave an address alone if it is on another device than the declared one.
     usable_ends = [end for end in ends if _find_address_device(end, devices) in ("", end.device)]
     pending = {}
     for end in ends:
@@ -71,26 +75,26 @@ def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
     for device, sharing in groupby(sorted(facts.ends, key=by_device), key=by_device):
         if device:
             _add_underlay_device(desired, device, list(sharing), facts.devices[device])
-            number = facts.ofports[device]
-            if number is not None and underlay_bridge(device) in desired.ovs.bridges:
-                _add_flows(apps, desired, underlay_bridge(device), number, facts.ends)
+            ofport = facts.ofports[device]
+            if ofport is not None and underlay_bridge(device) in desired.ovs.bridges:
+                _add_flows(apps, desired, underlay_bridge(device), ofport, facts.ends)
     return desired
 
 
 def _add_flows(
-    apps: Sequence[App], desired: DesiredState, bridge: str, number: int, ends: Iterable[TunnelEnds]
+    apps: Sequence[App], desired: DesiredState, bridge: str, ofport: int, ends: Iterable[TunnelEnds]
 ) -> None:
     spec = desired.netlink.underlays[bridge]
     versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
     udp_ports = tuple(sorted({port for end in ends for port in end.udp_ports}))
     switch = Switch(
-        bridge, spec.owner, ports=(), macs=(), networks=(), underlay=Underlay(number, versions, udp_ports)
+        bridge, spec.owner, ports=(), macs=(), networks=(), underlay=Underlay(ofport, versions, udp_ports)
     )
     desired.flows[bridge] = FlowCompiler(apps).compile(switch)
 
 
 def _add_underlay_device(
-    desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], found: Device | None
+    desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], device_state: Device | None
 ) -> None:
     """Add the bridge, addresses and routes of an underlay device to the desired state.
 
@@ -101,12 +105,15 @@ def _add_underlay_device(
     owner = sharing[0].owner
     userspace_ends = [end for end in sharing if needs_bridge(end)]
     if userspace_ends:
-        mac = "" if found is None else found.mac
+        mac = "" if device_state is None else device_state.mac
         desired.ovs.bridges[bridge] = OvsBridgeSpec(owner, "netdev", hwaddr=mac)
         desired.ovs.ports[PortKey(bridge, device)] = OvsPortSpec(owner)
     on_bridge = frozenset(end.address for end in userspace_ends)
+    # These are the addresses that vswitchctl must configure, because the device does not have them otherwise.
     assigned = frozenset(
-        end.address for end in sharing if found is None or not _has_preexisting_address(found, end.address)
+        end.address
+        for end in sharing
+        if device_state is None or not _has_preexisting_address(device_state, end.address)
     )
     if on_bridge or assigned:
         desired.netlink.underlays[bridge] = UnderlaySpec(
@@ -122,7 +129,7 @@ def _add_underlay_device(
 def _merge_routes(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
     """Merge several lists of routes. If a destination is in several lists, the first list wins."""
     by_destination = {}
-    for group in reversed(list(routes)):
+    for group in reversed(list(routes)):  # Go backwards, so that an earlier list overwrites a later one.
         for route in group:
             by_destination[route.to] = route
     return frozenset(by_destination.values())
@@ -130,7 +137,8 @@ def _merge_routes(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]
 
 def _has_preexisting_address(device: Device, address: str) -> bool:
     """Return whether a device has the IP address from a source other than vswitchctl."""
-    return _has_address(device._replace(addresses=device.addresses - device.given), address)
+    preexisting = device.addresses - device.given  # `given` has the addresses that vswitchctl has added.
+    return _has_address(device._replace(addresses=preexisting), address)
 
 
 def _find_address_device(ends: TunnelEnds, devices: Mapping[str, Device]) -> str:
@@ -149,24 +157,24 @@ def _has_address(device: Device, address: str) -> bool:
     return any(strip_prefix_length(assigned) == wanted for assigned in device.addresses)
 
 
-def _pending_reason(ends: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
+def _pending_reason(ends: TunnelEnds, ofport: int | None, devices: Mapping[str, Device]) -> str:
     """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
-    place = _find_address_device(ends, devices)
+    address_device = _find_address_device(ends, devices)
     device = devices.get(ends.device)
-    is_elsewhere = place not in ("", ends.device)
+    is_elsewhere = address_device not in ("", ends.device)
     if is_elsewhere and needs_bridge(ends):
         problem = (
-            f"the host's tunnel address is on device '{place}', not on the declared underlay device"
+            f"the host's tunnel address is on device '{address_device}', not on the declared underlay device"
             if ends.device
-            else f"the host's tunnel address is on device '{place}', but the userspace datapath can "
+            else f"the host's tunnel address is on device '{address_device}', but the userspace datapath can "
             "terminate tunnels only on its own bridges"
         )
-        return f"{problem}; write 'underlay: {place}'"
+        return f"{problem}; write 'underlay: {address_device}'"
     if is_elsewhere or not ends.device:
         return ""
     if device is None:
         return f"underlay device '{ends.device}' does not exist yet"
-    if number is None and needs_bridge(ends):
+    if ofport is None and needs_bridge(ends):
         return f"Open vSwitch has not assigned an OpenFlow port number to underlay port '{ends.device}'"
     if device.mtu < ends.mtu:
         return (

@@ -55,8 +55,10 @@ def diagnose_own_end(
         reason = f"the tunnels of host {name} are down: its underlay device {host.underlay} does not exist"
         return Diagnosis(reason, LinkState.MISSING.remedy(host.underlay, name))
     if not device:
-        device = host.underlay or "DEVICE"
-        remedy = f"On host {name}, run: ip address add {host.address} dev {device}; ip link set {device} up"
+        suggested = host.underlay or "DEVICE"
+        remedy = (
+            f"On host {name}, run: ip address add {host.address} dev {suggested}; ip link set {suggested} up"
+        )
         return Diagnosis(
             f"the tunnels of host {name} are down: no device has the host's address {host.address}", remedy
         )
@@ -109,6 +111,7 @@ def diagnose_dead_tunnel(
 ) -> Diagnosis:
     """Return the likely cause of a tunnel failure that BFD has detected.
 
+    `own` and `peer` name the local and the remote host, and `address` is the remote underlay address.
     `echo` is the result of pinging the remote host, or None if no ping was sent.
     """
     through = f" through {device}" if device else ""
@@ -136,7 +139,10 @@ def diagnose_dead_tunnel(
 
 def diagnose_mtu(own: str, peer: str, mtu: int, echo: PingResult | None) -> Diagnosis | None:
     """Report an MTU fault if small pings reach the peer but full-sized pings do not, or return None."""
-    if echo is None or echo.whole or not echo.answers:
+    if echo is None:
+        return None
+    only_small_pings_pass = echo.answers and not echo.whole
+    if not only_small_pings_pass:
         return None
     measured = (
         f"only packets of up to {echo.largest} bytes pass through"

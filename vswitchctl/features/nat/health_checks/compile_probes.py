@@ -116,15 +116,19 @@ def _network_paths(
     plan: ForwardingPlan, targets: Sequence[CheckedTarget], probing_bridges: Mapping[str, Sequence[str]]
 ) -> dict[str, list[_NetworkPaths]]:
     by_bridge: dict[str, list[_NetworkPaths]] = {}
-    for name, router in {checked.network: checked.router for checked in targets}.items():
+    router_by_network = {checked.network: checked.router for checked in targets}
+    for name, router in router_by_network.items():
         first_mac = mac_number(health_check_mac(plan.topology.name, name))
         network = ProbedNetwork(plan.owner(Section.ROUTERS.id(router)), plan.tags[name], first_mac)
         hops = find_return_hops(plan, name, probing_bridges[router])
         for bridge in plan.bridges_of(name):
-            probers = enumerate(probing_bridges[router])
-            returns = {number: hops[bridge, prober] for number, prober in probers if (bridge, prober) in hops}
+            returns = {}
+            for number, probing_bridge in enumerate(probing_bridges[router]):
+                if (bridge, probing_bridge) in hops:
+                    returns[number] = hops[bridge, probing_bridge]
             neighbours = (neighbour.switch for neighbour in plan.paths[name].around(bridge))
-            # The endpoints of a Linux bridge could forge probes, so accept a Linux bridge only in transit.
+            # The endpoints of a Linux bridge could forge probes. Such a bridge is therefore a peer only if
+            # it is the next hop towards a probing bridge.
             peers = {peer for peer in neighbours if not _is_linux_bridge(plan, peer)}
             peers.update(plan.links.lans.get(name, ()), returns.values())
             by_bridge.setdefault(bridge, []).append(_NetworkPaths(name, network, frozenset(peers), returns))
@@ -187,9 +191,18 @@ def _locate_target(
     switch = paths.attached.get(end, "")
     peer = end if switch == bridge else paths.next_hop.get((bridge, switch), "")
     ofport = numbers.get((bridge, peer))
-    edge_ofport = numbers.get((bridge, end), ofport if _is_linux_bridge(plan, peer) else None)
-    mac = plan.ends[end].mac
-    return ProbedTarget(network, mac, address, checked.port, checked.gateway, ofport, edge_ofport, prober)
+    # The edge port reaches the target without another Open vSwitch bridge: directly or by a Linux bridge.
+    linux_bridge_port = ofport if _is_linux_bridge(plan, peer) else None
+    return ProbedTarget(
+        network=network,
+        mac=plan.ends[end].mac,
+        address=address,
+        port=checked.port,
+        gateway=checked.gateway,
+        ofport=ofport,
+        edge_ofport=numbers.get((bridge, end), linux_bridge_port),
+        prober=prober,
+    )
 
 
 @step(probers, checked_targets, bridge_nats, FAILED_PROBES, compare=True)
@@ -202,7 +215,9 @@ def active_probes(
     """Return the probes that this host sends. A standby gateway host sends no probes."""
     probes = {}
     for prober in probers:
-        if not any(nat.owner == prober.owner and nat.answers for nat in nats.get(prober.bridge, ())):
+        bridge_routers = nats.get(prober.bridge, ())
+        is_active = any(nat.owner == prober.owner and nat.answers for nat in bridge_routers)
+        if not is_active:
             continue
         for checked in targets:
             key = checked.probe_key(prober.bridge)

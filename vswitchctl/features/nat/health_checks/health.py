@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address
 from itertools import groupby
@@ -21,6 +21,7 @@ from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
@@ -42,17 +43,30 @@ class TargetObserver:
         for stored in snapshot.topologies:
             forwards += _group_by_forward(stored.topology)
         for targets in forwards:
-            views: dict[str, HealthView] = {}
-            for bridge in bridges:
-                all_keys = {checked: checked.probe_key(bridge) for checked in targets}
-                keys = {checked: key for checked, key in all_keys.items() if key in probes}
-                all_failed = all(probes[key].failed for key in keys.values())
-                for checked, key in keys.items():
-                    state = states.get(key, TargetState())
-                    # If several bridges of this host probe a target, report the first fault.
-                    if checked.text not in views or not views[checked.text].is_fault:
-                        views[checked.text] = _judge(snapshot, checked, state, probes[key].failed, all_failed)
-            yield from views.values()
+            yield from _judge_forward(snapshot, targets, bridges, states)
+
+
+def _judge_forward(
+    snapshot: HealthSnapshot,
+    targets: Sequence[CheckedTarget],
+    bridges: Sequence[str],
+    states: Mapping[ProbeKey, TargetState],
+) -> Iterable[HealthView]:
+    """Return a view of each target of a port forward. Among several bridges, the first fault wins."""
+    probes = snapshot.last_pass.desired.target_probes
+    views: dict[str, HealthView] = {}
+    for bridge in bridges:
+        probed = [checked for checked in targets if checked.probe_key(bridge) in probes]
+        all_failed = all(probes[checked.probe_key(bridge)].failed for checked in probed)
+        for checked in probed:
+            if checked.text in views and views[checked.text].is_fault:
+                continue
+            key = checked.probe_key(bridge)
+            state = states.get(key, TargetState())
+            views[checked.text] = _judge(
+                snapshot, checked, state, failed=probes[key].failed, all_failed=all_failed
+            )
+    return views.values()
 
 
 @derived(*LAYOUT)
@@ -64,7 +78,11 @@ def _group_by_forward(topology: Topology) -> list[list[CheckedTarget]]:
 def _judge(
     snapshot: HealthSnapshot, checked: CheckedTarget, state: TargetState, failed: bool, all_failed: bool
 ) -> HealthView:
-    """Return the health of a target. `failed` comes from the flows, which can be older than `state`."""
+    """Return the health of a target.
+
+    `state` is the latest result of the probe. `failed` says whether the installed flows treat the target as
+    failed, which can lag behind `state`. `all_failed` says the same of all targets of the port forward.
+    """
     stored = snapshot.intent[checked.topology]
     host = snapshot.host
     entity = Section.ROUTERS.id(checked.router)

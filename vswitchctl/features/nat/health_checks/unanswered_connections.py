@@ -57,6 +57,7 @@ def find_unanswered_connections(
     topology: Topology, targets: Iterable[CheckedTarget], lines: Iterable[str]
 ) -> Iterator[Connection]:
     """Yield the entries of a conntrack dump that still wait for the first reply of one of the targets."""
+    # Map (outside address, target address, target port) to the ranges of outside ports that lead there.
     ports = defaultdict[tuple[str, str, int], list[tuple[int, int]]](list)
     for checked in targets:
         router = topology.routers[checked.router]
@@ -68,11 +69,11 @@ def find_unanswered_connections(
     for connection in (parse_connection(line) for line in lines if "SYN_SENT" in line):
         original = connection.original
         reply = connection.reply
-        ends = (original.destination, reply.source)
         port = original.destination_port
-        ranges = ports[*ends, reply.source_port]
+        ranges = ports[original.destination, reply.source, reply.source_port]
         if reply.source_port == port:
-            ranges = ranges + ports[*ends, 0]  # A target with port 0 keeps the destination port.
+            # A target with port 0 keeps the destination port, so it may be this connection's target too.
+            ranges = ranges + ports[original.destination, reply.source, 0]
         is_unanswered = _UNANSWERED_STATES.issuperset(connection.state.split("/"))
         if is_unanswered and any(first <= port <= last for first, last in ranges):
             yield connection
@@ -119,19 +120,26 @@ class UnansweredConnections(Worker, Watcher):
             name, router, bridge = place
             targets = tuple(find_avoided_targets(intent[name].topology, router, bridge, failed))
             outcome = last_pass.outcomes.get(name)
+            is_applied = outcome is not None and not outcome.failures
             last = self._searches.get(place)
-            search = _Search(targets, outcome is not None and not outcome.failures)
-            if last is None or last._replace(repeat_at=None) != search:
-                search = search._replace(repeat_at=now + REVALIDATION_SECONDS)
-            elif last.repeat_at is None or now < last.repeat_at:
-                search = last
-            if targets and search is not last:
-                self._end(intent[name], last_pass.desired.ovs.bridges[bridge].datapath_type, bridge, targets)
+            if last is None or last.targets != targets or last.is_applied != is_applied:
+                search = _Search(targets, is_applied, repeat_at=now + REVALIDATION_SECONDS)
+            elif last.repeat_at is not None and now >= last.repeat_at:
+                search = _Search(targets, is_applied, repeat_at=None)  # This is the second and last search.
+            else:
+                searches[place] = last  # No search is due.
+                continue
+            if targets:
+                self._end_connections(
+                    intent[name], last_pass.desired.ovs.bridges[bridge].datapath_type, bridge, targets
+                )
             searches[place] = search
         self._searches = searches
         return min((search.repeat_at - now for search in searches.values() if search.repeat_at), default=None)
 
-    def _end(self, stored: Stored, datapath: str, bridge: str, targets: Sequence[CheckedTarget]) -> None:
+    def _end_connections(
+        self, stored: Stored, datapath: str, bridge: str, targets: Sequence[CheckedTarget]
+    ) -> None:
         owner = Owner(stored.topology.name, Section.ROUTERS.id(targets[0].router))
         table = Conntrack(datapath, bridge, self._context.loop.openflow, self._context.appctl)
         zone = stored.zones[owner.entity]
