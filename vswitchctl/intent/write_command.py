@@ -1,7 +1,13 @@
-"""The database transaction that stores a prepared change of a topology, with its history."""
+"""The database transaction that stores a prepared change of a topology, with its history.
+
+A topology has two counters. Its generation is the version that users see in the history. Its revision rises
+whenever its database rows change, even if only a line number differs. The `sources` of a topology give the
+'file:line' at which each object is defined.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
@@ -44,7 +50,7 @@ from vswitchctl.intent.line_shifts import (
     shift_columns,
     valid_shifts_text,
 )
-from vswitchctl.intent.prepared import Prepare
+from vswitchctl.intent.prepared import Prepare, Prepared
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.reservations import reserve_displaced
 from vswitchctl.intent.row_decoding import row_sources, sources_of
@@ -91,6 +97,27 @@ class Written(NamedTuple):
     revision: int
 
 
+class _ShiftedChange(NamedTuple):
+    """The encoded line offsets, and a change and its result with the 'file:line' values for the rows."""
+
+    shifts: str
+    change: ChangeSet
+    after: Stored
+
+
+class _NewRows(NamedTuple):
+    """The rows of the changed topology, which still have the old revision."""
+
+    rows: Part
+    shifts: str
+    sources: Mapping[str, str]
+
+
+class _HistoryLabel(NamedTuple):
+    kind: GenerationKind
+    text: str
+
+
 class WriteCommand(UserWrite):
     """Prepares a change, and stores it with its history. The result is a `Written`."""
 
@@ -110,31 +137,13 @@ class WriteCommand(UserWrite):
         waiting = unconfirmed_at(tables, self._name, old_generation)
         self._check_preconditions(before, old_generation, waiting)
         prepared = self._request.prepare(self._replica.basis(self._name))
-        change = prepared.change
-        after = prepared.after
 
-        is_new_generation = (
-            before is None or before.topology != after.topology or _is_renumbered(before, after)
-        )
+        is_new_generation = _needs_new_generation(before, prepared.after)
         past = self._replica.past(self._name)
         generation = next_generation(old_generation, past) if is_new_generation else old_generation
-        shifts, change_for_rows, after_for_rows = self._shift_lines(change, after, old_rows)
-        if (
-            old_rows is not None
-            and before is not None
-            and self._can_edit(change_for_rows, old_rows, before, after)
-        ):
-            rows = edit_rows(old_rows, before.topology, change_for_rows, after_for_rows)
-            needs_sources = self.is_document
-        else:
-            reuse = old_rows is not None and self._replica.is_complete(old_rows)
-            rows = rebuild_rows(old_rows, after_for_rows, reuse=reuse)
-            needs_sources = True
         revision = old_rows.columns["revision"] if old_rows is not None else 0
-        rows.columns = {**rows.columns, "generation": generation, "revision": revision}
-        rows.columns |= shift_columns(shifts, revision)
-        sources = sources_of(rows) if needs_sources or before is None else before.sources
-        after = replace(after, generation=generation, sources=sources)
+        rows, shifts, sources = self._build_rows(prepared, before, old_rows, generation, revision)
+        after = replace(prepared.after, generation=generation, sources=sources)
 
         transaction = self._confirmation_operations(waiting, old_generation, generation)
         rows_differ = rows != old_rows
@@ -142,32 +151,76 @@ class WriteCommand(UserWrite):
             revision += 1
             rows.columns["revision"] = revision
             rows.columns |= shift_columns(shifts, revision)
-            if changed_addresses(after.topology, before.topology if before else None):
-                # Otherwise, the write could assign an address that a new VM has just received.
-                transaction += guard_unchanged_joined_nics(tables, self._name)
+            transaction += self._address_guards(tables, before, after)
             transaction += operations(rows, old_rows)
             ended_tokens = self._ended_tokens(tables, before, after)
             transaction += ended_tokens.operations()
-            transaction += self._history_operations(change, before, after, past, ended_tokens)
+            transaction += self._history_operations(prepared.change, before, after, past, ended_tokens)
         elif old_rows is not None:
-            transaction.append(revision_guard(old_rows))  # A daemon before 0.9.0 does not log its writes.
+            # Detect a concurrent write by the revision, because a daemon before 0.9.0 logs no writes.
+            transaction.append(revision_guard(old_rows))
         if before is not None and is_new_generation:
-            transaction += freed_operations(tables, before, prepared.freed, generation)
-            transaction += await_removal(self._replica, self._name, before.hosts - after.hosts, generation)
-            if self.is_document and not shares_layout(after.topology, before.topology):
-                transaction += reserve_displaced(tables, before, after, generation)
-            if not change.is_policy_only:
-                transaction += follow_change(self._replica, before.topology, after.topology)
-        if self._request.text is not None and (
-            is_new_generation or (past is not None and past.fits(generation))
-        ):
-            transaction += text_operations(self._request.text, generation, past)
+            transaction += self._follow_up_operations(tables, prepared, before, after)
+        if self._request.text is not None:
+            is_in_history = is_new_generation or (past is not None and past.fits(generation))
+            if is_in_history:
+                transaction += text_operations(self._request.text, generation, past)
+
         if old_rows is None:
             self._replica.expect(rows)
-        # Without a row, `Replica.wrote` records nothing. That is right for a partial update that changed
-        # nothing, because it has not filled the columns that an older release may have left empty.
-        row = (old_rows or rows).row if rows_differ or self.is_document else None
-        return Outcome(transaction, Written(after, row, revision))
+        if not rows_differ and not self.is_document:
+            # Without a row, `Replica.wrote` records nothing. That is right for a partial update that changed
+            # nothing, because it has not filled the columns that an older release may have left empty.
+            return Outcome(transaction, Written(after, row=None, revision=revision))
+        return Outcome(transaction, Written(after, row=(old_rows or rows).row, revision=revision))
+
+    def _build_rows(
+        self,
+        prepared: Prepared,
+        before: Stored | None,
+        old_rows: Part | None,
+        generation: int,
+        old_revision: int,
+    ) -> _NewRows:
+        """Encode the changed topology, by editing its old rows if possible and otherwise from scratch."""
+        shifted = self._shift_lines(prepared.change, prepared.after, old_rows)
+        kept_sources = None
+        if (
+            old_rows is not None
+            and before is not None
+            and self._can_edit(shifted.change, old_rows, before, prepared.after)
+        ):
+            rows = edit_rows(old_rows, before.topology, shifted.change, shifted.after)
+            if not self.is_document:
+                kept_sources = before.sources
+        else:
+            reuse = old_rows is not None and self._replica.is_complete(old_rows)
+            rows = rebuild_rows(old_rows, shifted.after, reuse=reuse)
+        rows.columns = {**rows.columns, "generation": generation, "revision": old_revision}
+        rows.columns |= shift_columns(shifted.shifts, old_revision)
+        sources = sources_of(rows) if kept_sources is None else kept_sources
+        return _NewRows(rows, shifted.shifts, sources)
+
+    def _address_guards(self, tables: Any, before: Stored | None, after: Stored) -> list[Operation]:
+        """Return the guards that keep the write from assigning an address that a new VM has just received."""
+        guards: list[Operation] = []
+        if changed_addresses(after.topology, before.topology if before else None):
+            guards += guard_unchanged_joined_nics(tables, self._name)
+        return guards
+
+    def _follow_up_operations(
+        self, tables: Any, prepared: Prepared, before: Stored, after: Stored
+    ) -> list[Operation]:
+        """Adapt the records of freed numbers, removed hosts, reservations and migrations to a change."""
+        follow_ups: list[Operation] = []
+        follow_ups += freed_operations(tables, before, prepared.freed, after.generation)
+        removed_hosts = before.hosts - after.hosts
+        follow_ups += await_removal(self._replica, self._name, removed_hosts, after.generation)
+        if self.is_document and not shares_layout(after.topology, before.topology):
+            follow_ups += reserve_displaced(tables, before, after, after.generation)
+        if not prepared.change.is_policy_only:
+            follow_ups += follow_change(self._replica, before.topology, after.topology)
+        return follow_ups
 
     def _check_preconditions(
         self, before: Stored | None, generation: int, waiting: Unconfirmed | None
@@ -186,35 +239,32 @@ class WriteCommand(UserWrite):
         elif request.confirm is None and request.rolled_back_to is None:
             refuse_unconfirmed(waiting)
 
-    def _shift_lines(
-        self, change: ChangeSet, after: Stored, old_rows: Part | None
-    ) -> tuple[str, ChangeSet, Stored]:
-        """Record how far objects have moved in the topology file, to avoid rewriting their database rows.
-
-        Return the encoded line offsets, and `change` and `after` with the 'file:line' values for the rows.
-        """
+    def _shift_lines(self, change: ChangeSet, after: Stored, old_rows: Part | None) -> _ShiftedChange:
+        """Record how far objects have moved in the topology file, to avoid rewriting their database rows."""
         if old_rows is None:
-            return "", change, after
-        old_text = valid_shifts_text(old_rows.columns)
-        stored = row_sources(old_rows)
-        if self.is_document and any(
-            parse_version(row.version) < FIRST_RELEASE for row in self._replica.hosts()
-        ):
+            return _ShiftedChange("", change, after)
+        old_shifts = valid_shifts_text(old_rows.columns)
+        old_sources = row_sources(old_rows)
+        if self.is_document and self._has_host_without_line_shifts():
             # An older daemon ignores line shifts, so every row must contain its real line.
             shifts = LineShifts()
             sources = after.sources
         elif self.is_document and change.sources:
-            shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(stored))
+            shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(old_sources))
         else:
-            text = LineShifts.decode(old_text).excepting(change.sources).encode()
-            sources = change.applied_sources(flat_sources(stored)) if text else after.sources
-            if text == old_text:
-                text = old_text  # Keep the same object, so that the data derived from it stays cached.
-            return text, change, replace(after, sources=sources)
-        if not old_text and not shifts.ranges:
-            return "", change, after
-        change = replace(change, sources=source_changes(sources, stored))
-        return shifts.encode(), change, replace(after, sources=sources)
+            # Keep the old offsets, except for the objects whose location the change sets.
+            kept_shifts = LineShifts.decode(old_shifts).excepting(change.sources).encode()
+            sources = change.applied_sources(flat_sources(old_sources)) if kept_shifts else after.sources
+            if kept_shifts == old_shifts:
+                kept_shifts = old_shifts  # Keep the same object, so that its derived data stays cached.
+            return _ShiftedChange(kept_shifts, change, replace(after, sources=sources))
+        if not old_shifts and not shifts.ranges:
+            return _ShiftedChange("", change, after)
+        change_for_rows = replace(change, sources=source_changes(sources, old_sources))
+        return _ShiftedChange(shifts.encode(), change_for_rows, replace(after, sources=sources))
+
+    def _has_host_without_line_shifts(self) -> bool:
+        return any(parse_version(host.version) < FIRST_RELEASE for host in self._replica.hosts())
 
     def _can_edit(self, change: ChangeSet, old_rows: Part, before: Stored, after: Stored) -> bool:
         """Return whether a change can be stored without rebuilding all database rows of the topology.
@@ -272,25 +322,15 @@ class WriteCommand(UserWrite):
             if after.generation == before.generation:
                 return _amend_history(change, before, after, past)
             old, new = forms_of(change, before, after.topology, ordered)
-        kind: GenerationKind = "apply"
-        text = summary(old, new)
-        target = self._request.rolled_back_to
-        if target is not None:
-            kind = "rollback"
-            text = f"{unconfirmed_prefix(self._request.unconfirmed)}to generation {target}: {text}"
-        elif before is not None and before.topology == after.topology:
-            text = "colliding conntrack zones replaced"
-        elif before is not None and not self.is_document:
-            kind = "policy" if change.is_policy_only else "apply"
-            text = entity_summary(change, before.topology) or text
-        text = ended_tokens.added_to(text)
+        label = self._label_change(change, before, after, summary(old, new))
+        text = ended_tokens.added_to(label.text)
         previous = before.generation if before is not None else 0
         patch = undo_patch(old, new, ordered)
         step = Step(
             topology=self._name,
             before=previous,
             number=after.generation,
-            kind=kind,
+            kind=label.kind,
             summary=text,
             host=self._host,
             by=self._user,
@@ -298,13 +338,31 @@ class WriteCommand(UserWrite):
         )
         return add_generation_operations(step, past)
 
+    def _label_change(
+        self, change: ChangeSet, before: Stored | None, after: Stored, differences: str
+    ) -> _HistoryLabel:
+        """Choose the kind and the summary with which the history lists a change."""
+        target = self._request.rolled_back_to
+        if target is not None:
+            prefix = unconfirmed_prefix(self._request.unconfirmed)
+            return _HistoryLabel("rollback", f"{prefix}to generation {target}: {differences}")
+        if before is not None and before.topology == after.topology:
+            return _HistoryLabel("apply", "colliding conntrack zones replaced")
+        if before is not None and not self.is_document:
+            kind: GenerationKind = "policy" if change.is_policy_only else "apply"
+            return _HistoryLabel(kind, entity_summary(change, before.topology) or differences)
+        return _HistoryLabel("apply", differences)
+
+
+def _needs_new_generation(before: Stored | None, after: Stored) -> bool:
+    return before is None or before.topology != after.topology or _is_renumbered(before, after)
+
 
 def _is_renumbered(before: Stored, after: Stored) -> bool:
     """Return whether an object has lost its conntrack zone to another object, and has got a new one."""
-    zones = after.zones
-    return zones is not before.zones and any(
-        zones.get(user, zone) != zone for user, zone in before.zones.items()
-    )
+    if after.zones is before.zones:
+        return False
+    return any(after.zones.get(holder, old_zone) != old_zone for holder, old_zone in before.zones.items())
 
 
 def _amend_history(

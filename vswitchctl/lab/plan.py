@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
 from typing import Any, Final
 
 import networkx as nx
@@ -30,6 +30,7 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
     """
     lans = wires(topology).lans
     node_hosts = placement(topology)
+    # The graph joins each uplink to its LANs, so each connected component needs one switch.
     graph = nx.Graph()
     for lan_of_uplink in lans.values():
         graph.add_edges_from(lan_of_uplink.items())
@@ -40,8 +41,10 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
             node = topology.nodes.get(name)
             if isinstance(node, Uplink):
                 ports.update((node_hosts[name], device) for device in node.interfaces)
-        switches.append(tuple(sorted(ports - devices.items())))
-    return tuple(sorted(filter(None, switches)))
+        uplink_ports = ports - devices.items()
+        if uplink_ports:
+            switches.append(tuple(sorted(uplink_ports)))
+    return tuple(sorted(switches))
 
 
 UNDERLAY_DEVICE: Final = "eth1"
@@ -63,6 +66,7 @@ The lab uses a shorter prefix if that is necessary to put all these addresses in
 """
 
 _Address = IPv4Address | IPv6Address
+_Network = IPv4Network | IPv6Network
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,16 +133,23 @@ class LabPlan:
 def read_plan(text: str) -> LabPlan:
     """Parse a plan from the JSON text that `LabPlan.to_json` produced."""
     data: dict[str, Any] = json.loads(text)
-    hosts = (
-        LabHost(**{**host, "routes": tuple((to, via) for to, via in host["routes"])})
-        for host in data.pop("hosts")
-    )
+    # JSON has no tuples, so each list must be converted back.
+    hosts = [_read_host(fields) for fields in data.pop("hosts")]
     segments = tuple(tuple(gateways) for gateways in data.pop("segments"))
-    switches = tuple(tuple((host, device) for host, device in switch) for switch in data.pop("switches", ()))
+    switches = tuple(_as_pairs(switch) for switch in data.pop("switches", ()))
     saved_members = data.pop("members", ())  # The plans of older releases lack this key.
     plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, members=(), **data)
     names = [host.name for host in plan.hosts]
     return replace(plan, members=tuple(saved_members or _choose_members(names, ())))
+
+
+def _read_host(fields: dict[str, Any]) -> LabHost:
+    fields["routes"] = _as_pairs(fields["routes"])
+    return LabHost(**fields)
+
+
+def _as_pairs(lists: Iterable[Sequence[str]]) -> tuple[tuple[str, str], ...]:
+    return tuple((first, second) for first, second in lists)
 
 
 def plan_lab(
@@ -158,25 +169,9 @@ def plan_lab(
     kept_hosts = {host: file_hosts[host] for host in running_hosts if host in file_hosts}
     declared = {**kept_hosts, **file_hosts}
     addresses = _with_prefixes(declared)
-    subnets = list(dict.fromkeys(str(ip_interface(text).network) for text in addresses.values()))
+    subnets = list(dict.fromkeys(_subnet_of(address) for address in addresses.values()))
     management = _management_network(declared, addresses.values())
-    devices = {host.underlay for host in declared.values()}
-    management_device = next(device for device in ("mgmt0", "mgmt1") if device not in devices)
-    hosts = tuple(
-        LabHost(
-            name=host,
-            number=number,
-            device=given.underlay or UNDERLAY_DEVICE,
-            mtu=given.mtu,
-            address=addresses.get(host),
-            configured=given.underlay is None,
-            routes=tuple((route.to, route.via) for route in given.routes),
-            segment=subnets.index(str(ip_interface(addresses[host]).network)) if host in addresses else 0,
-            management_device=management_device,
-            management=str(management[number]),
-        )
-        for number, (host, given) in enumerate(declared.items(), 1)
-    )
+    hosts = _plan_hosts(declared, addresses, subnets, management)
     new_hosts = [host for host in declared if host not in running_hosts]
     members = _choose_members(new_hosts, running.members if running is not None else ())
     switches = physical_switches(topology, {host.name: host.device for host in hosts})
@@ -194,6 +189,36 @@ def plan_lab(
     if running is not None:
         _check_only_hosts_added(running, plan)
     return plan
+
+
+def _subnet_of(address: str) -> str:
+    return str(ip_interface(address).network)
+
+
+def _plan_hosts(
+    declared: Mapping[str, Host], addresses: Mapping[str, str], subnets: list[str], management: _Network
+) -> tuple[LabHost, ...]:
+    """Number the hosts, and connect each to the underlay bridge of its subnet."""
+    underlay_devices = {host.underlay for host in declared.values()}
+    management_device = next(device for device in ("mgmt0", "mgmt1") if device not in underlay_devices)
+    lab_hosts = []
+    for number, (name, host) in enumerate(declared.items(), 1):
+        address = addresses.get(name)
+        segment = 0 if address is None else subnets.index(_subnet_of(address))
+        lab_host = LabHost(
+            name=name,
+            number=number,
+            device=host.underlay or UNDERLAY_DEVICE,
+            mtu=host.mtu,
+            address=address,
+            configured=host.underlay is None,
+            routes=tuple((route.to, route.via) for route in host.routes),
+            segment=segment,
+            management_device=management_device,
+            management=str(management[number]),
+        )
+        lab_hosts.append(lab_host)
+    return tuple(lab_hosts)
 
 
 def _choose_members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, ...]:
@@ -258,14 +283,16 @@ def _with_prefixes(hosts: dict[str, Host]) -> dict[str, str]:
     """
     addresses = {name: host.address for name, host in hosts.items() if host.address is not None}
     bare = [ip_address(text) for text in addresses.values() if "/" not in text]
-    prefixes = {version: _common_prefix_length(version, bare) for version in (4, 6)}
-    return {
-        name: text if "/" in text else f"{text}/{prefixes[ip_address(text).version]}"
-        for name, text in addresses.items()
-    }
+    prefix_lengths = {version: _common_prefix_length(version, bare) for version in (4, 6)}
+    for name, text in addresses.items():
+        if "/" not in text:
+            version = ip_address(text).version
+            addresses[name] = f"{text}/{prefix_lengths[version]}"
+    return addresses
 
 
 def _common_prefix_length(version: int, addresses: Iterable[_Address]) -> int:
+    """Shorten the default prefix until one subnet contains all addresses of this IP version."""
     matching_addresses = [address for address in addresses if address.version == version]
     prefix = DEFAULT_PREFIX_LENGTHS[version]
     while len({ip_network((address, prefix), strict=False) for address in matching_addresses}) > 1:
@@ -273,7 +300,8 @@ def _common_prefix_length(version: int, addresses: Iterable[_Address]) -> int:
     return prefix
 
 
-def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any:
+def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> _Network:
+    """Choose a subnet that overlaps no address or route of the hosts, apart from default routes."""
     used_subnets = [ip_interface(text).network for text in addresses]
     for host in hosts.values():
         used_subnets += [ip_network(route.to) for route in host.routes if not route.to.endswith("/0")]

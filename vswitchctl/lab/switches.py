@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from pyroute2.iproute import IPRoute
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP
@@ -18,6 +19,14 @@ from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import LabFault
 from vswitchctl.lab.wiring import ensure_bridge, open_network_namespace, run_in_namespace
+
+
+class _Uplink(NamedTuple):
+    """A veth pair from `device` in a lab host to `port` on the bridge `switch`."""
+
+    port: str
+    switch: str
+    device: str
 
 
 class Switches:
@@ -36,32 +45,35 @@ class Switches:
             for number in range(len(self._plan.switches)):
                 ensure_bridge(links, _switch_name(number), ())
         for host in self._plan.hosts:
-            for port, switch, _ in self._ports(host):
-                _plug_port(port, switch)
+            for uplink in self._uplinks(host):
+                _plug_port(uplink.port, uplink.switch)
 
     def connect(self, host: LabHost, machine: Machine) -> None:
         """Connect the uplinks of a lab host to their switches."""
-        for port, switch, device in self._ports(host):
-            if run_in_namespace(machine, partial(_is_device_missing, device)):
-                run_in_namespace(self._machine, partial(_delete_port, port))
-                with open_network_namespace(self._machine) as underlay_namespace:
-                    run_in_namespace(
-                        machine, partial(_create_veth_pair, device, port, host.mtu, underlay_namespace)
-                    )
-            run_in_namespace(self._machine, partial(_plug_port, port, switch))
+        for uplink in self._uplinks(host):
+            if run_in_namespace(machine, partial(_is_device_missing, uplink.device)):
+                self._recreate_uplink(uplink, host.mtu, machine)
+            run_in_namespace(self._machine, partial(_plug_port, uplink.port, uplink.switch))
 
-    def _ports(self, host: LabHost) -> Iterator[tuple[str, str, str]]:
-        """Yield (port name, switch name, host device) for each uplink of a lab host."""
+    def _recreate_uplink(self, uplink: _Uplink, mtu: int, host_machine: Machine) -> None:
+        """Create the veth pair of an uplink, after deleting any leftover port with its name."""
+        run_in_namespace(self._machine, partial(_delete_port, uplink.port))
+        with open_network_namespace(self._machine) as underlay_namespace:
+            create_pair = partial(_create_veth_pair, uplink.device, uplink.port, mtu, underlay_namespace)
+            run_in_namespace(host_machine, create_pair)
+
+    def _uplinks(self, host: LabHost) -> Iterator[_Uplink]:
         uplink_number = 0
         for switch_number, switch in enumerate(self._plan.switches):
             for name, device in switch:
                 if name == host.name:
-                    yield f"uplink{host.number}-{uplink_number}", _switch_name(switch_number), device
+                    port = f"uplink{host.number}-{uplink_number}"
+                    yield _Uplink(port, _switch_name(switch_number), device)
                     uplink_number += 1
 
     def fail(self, host: LabHost) -> None:
         """Unplug the uplinks of a lab host. Raises UserError if the host has no uplinks."""
-        ports = [port for port, _, _ in self._ports(host)]
+        ports = [uplink.port for uplink in self._uplinks(host)]
         if not ports:
             raise UserError(
                 f"host '{host.name}' has no uplink to a LAN that connects several hosts",
@@ -74,9 +86,14 @@ class Switches:
 
         Raises NotFound if the underlay container is not running.
         """
-        down = run_in_namespace(self._machine, _list_down_devices) if self._plan.switches else frozenset()
-        hosts = (host for host in self._plan.hosts if any(port in down for port, _, _ in self._ports(host)))
-        return tuple(LabFault(kind="uplink", hosts=(host.name,)) for host in hosts)
+        if not self._plan.switches:
+            return ()
+        down_devices = run_in_namespace(self._machine, _list_down_devices)
+        faults = []
+        for host in self._plan.hosts:
+            if any(uplink.port in down_devices for uplink in self._uplinks(host)):
+                faults.append(LabFault(kind="uplink", hosts=(host.name,)))
+        return tuple(faults)
 
 
 def _switch_name(number: int) -> str:

@@ -9,6 +9,7 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
+from pathlib import Path
 
 from vswitchctl import config_file
 from vswitchctl.cluster.members import Cluster
@@ -29,6 +30,8 @@ from vswitchctl.settings import Settings, make_private
 OUTSIDE_ADDRESSES = ("203.0.113.1", "2001:db8::1")
 """These documentation addresses (RFC 5737, RFC 3849) select the default route. No packet is sent to them."""
 
+_DISCARD_PORT = 9  # RFC 863.
+
 
 def check_host_name(name: str) -> None:
     """Raise UserError if a host name is invalid.
@@ -48,6 +51,27 @@ def create_cluster(settings: Settings, address: str | None) -> Settings:
     credentials = Credentials(settings.pki_dir)
     role = DatabaseRole(settings)
     store = RosterStore(settings)
+    _check_has_no_cluster(settings, credentials, role, store)
+    _check_ca_keys(credentials, role)
+    settings = _choose_address(settings, address, OUTSIDE_ADDRESSES)
+    role = DatabaseRole(settings)  # The role must use the chosen address.
+    save_settings(settings)
+    if not role.is_member:
+        _create_database(settings, credentials, store)
+    trust = {kind: _adopt_ca(credentials, pki.ca, pki.ca_key) for kind, pki in credentials.pki.items()}
+    contact = Contact(location=role.location(), identity=credentials.identity(settings.host))
+    host = HostRecord(contact=contact, names=(str(contact.location.ip),))
+    roster = Roster(ClusterRecord(members={}, trust=trust), {settings.host: host})
+    cluster = store.create(roster.with_member(settings.host)).cluster
+    credentials.save_record(cluster)
+    role.become_member(cluster)
+    return settings
+
+
+def _check_has_no_cluster(
+    settings: Settings, credentials: Credentials, role: DatabaseRole, store: RosterStore
+) -> None:
+    """Raise Conflict if this host belongs to a cluster, or still has the state of one."""
     if credentials.removal_mark.exists():
         raise Conflict(
             "this host still has the state of the cluster from which it was removed",
@@ -65,24 +89,13 @@ def create_cluster(settings: Settings, address: str | None) -> Settings:
             "to add or replace a host, run on a member: vswitchctl cluster invite NAME. To change the "
             "address of this host, run: vswitchctl cluster set-address ADDRESS",
         )
-    _check_ca_keys(credentials, role)
-    settings = _choose_address(settings, address, OUTSIDE_ADDRESSES)
-    role = DatabaseRole(settings)
-    save_settings(settings)
-    if not role.is_member:
-        _create_database(settings, credentials, store)
-    trust = {}
-    for kind, pki in credentials.pki.items():
-        ca = pem.normalize(pki.ca.read_text())
-        credentials.add_ca_key(ca, pki.ca_key.read_text())
-        trust[kind] = Trust(accepted=(ca,), signer=ca)
-    contact = Contact(location=role.location(), identity=credentials.identity(settings.host))
-    host = HostRecord(contact=contact, names=(str(contact.location.ip),))
-    roster = Roster(ClusterRecord(members={}, trust=trust), {settings.host: host}).with_member(settings.host)
-    cluster = store.create(roster).cluster
-    credentials.save_record(cluster)
-    role.become_member(cluster)
-    return settings
+
+
+def _adopt_ca(credentials: Credentials, certificate: Path, key: Path) -> Trust:
+    """Save the key of an existing CA, and return a record that trusts only this CA."""
+    ca = pem.normalize(certificate.read_text())
+    credentials.add_ca_key(ca, key.read_text())
+    return Trust(accepted=(ca,), signer=ca)
 
 
 def _uses_other_hosts(settings: Settings) -> bool:
@@ -92,16 +105,21 @@ def _uses_other_hosts(settings: Settings) -> bool:
 
 
 def _check_ca_keys(credentials: Credentials, role: DatabaseRole) -> None:
+    """Raise UserError unless this host has the private key of each CA."""
     for pki in credentials.pki.values():
         if not role.is_member and not pki.ca.exists():
+            continue  # A host without a database cluster needs no CA yet.
+        if pki.ca.exists() and authority.matches_key(pem.load(pki.ca.read_text()), pki.ca_key):
             continue
-        if not pki.ca.exists() or not authority.matches_key(pem.load(pki.ca.read_text()), pki.ca_key):
-            raise UserError(
-                f"cannot manage the certificates, because {pki.ca_key} is missing or is not the CA's key",
+        if role.is_member:
+            remedy = (
                 "run the command on the host where you ran 'pki init' and 'db init', or restore the CA key"
-                if role.is_member
-                else f"restore the key, or delete the directory {pki.path} to start with a new CA",
             )
+        else:
+            remedy = f"restore the key, or delete the directory {pki.path} to start with a new CA"
+        raise UserError(
+            f"cannot manage the certificates, because {pki.ca_key} is missing or is not the CA's key", remedy
+        )
 
 
 def _create_database(settings: Settings, credentials: Credentials, store: RosterStore) -> None:
@@ -111,7 +129,8 @@ def _create_database(settings: Settings, credentials: Credentials, store: Roster
         authority.init(pki)
     certificate = read_if_present(pki.certificate)
     names = authority.subject_alt_names(pem.load(certificate)) if certificate else ()
-    days = min(authority.HOST_CERTIFICATE_DAYS, max(1, pem.days_left(pki.ca.read_text())))
+    ca_days_left = max(1, pem.days_left(pki.ca.read_text()))
+    days = min(authority.HOST_CERTIFICATE_DAYS, ca_days_left)
     issued = authority.issue(pki, settings.host, (*names, str(location.ip)), days)
     authority.write_certificate_files(pki.path, issued)
     Cluster(settings).init(location.raft)
@@ -146,6 +165,8 @@ def join_cluster(
     )
     grant = request_join(token, request, str(location.ip))
     draft.check_grant(grant, replace=True)
+
+    # The member has accepted the token, so replace the database and the credentials of this host.
     save_settings(settings)
     stop_daemon()
     DatabaseRole(settings).abandon_database(grant.cluster)
@@ -193,11 +214,10 @@ def _choose_address(settings: Settings, address: str | None, destinations: tuple
     """
     chosen = address or settings.peer_listen or source_address(destinations)
     settings = settings.model_copy(update={"peer_listen": chosen})
-    remedy = (
-        "give an address of this host with --address"
-        if address
-        else "the address comes from the setting peer_listen. Give the current address with --address"
-    )
+    if address:
+        remedy = "give an address of this host with --address"
+    else:
+        remedy = "the address comes from the setting peer_listen. Give the current address with --address"
     check_own_address(configured_location(settings).ip, remedy)
     settings.make_directories()
     make_private(settings.pki_dir)
@@ -218,7 +238,7 @@ def source_address(destinations: tuple[str, ...]) -> str:
     for destination in destinations:
         family = socket.AF_INET6 if ip_address(destination).version == 6 else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((destination, 9))
+            probe.connect((destination, _DISCARD_PORT))
             return str(probe.getsockname()[0])
     raise UserError(
         "cannot choose an address for this host, because the host has no suitable route",

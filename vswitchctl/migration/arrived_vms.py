@@ -54,11 +54,11 @@ _Key = tuple[str, str]
 class _LearnedMacs:
     """The MAC addresses that the source host has learned on the ports of a migrating VM.
 
-    `macs` is keyed by interface. `read` is the time.monotonic() value at which the addresses were fetched.
+    `macs` is keyed by interface. `fetched_at` is a value of time.monotonic().
     """
 
     macs: dict[str, list[int]]
-    read: float
+    fetched_at: float
 
 
 @dataclass(slots=True)
@@ -87,35 +87,42 @@ class ArrivedVms:
         Return, for each VM, how many dynamically learned MAC addresses were announced.
         """
         guests = tuple(guests)
-        announced = {}
-        if self._announced is None:  # At startup, send RARP frames only for VMs that have migrated.
+        learned_counts = {}
+        if self._announced is None:
+            # At startup, treat the VMs that have never migrated as announced, because they need no frames.
             self._announced = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:
             stored = intent.get(guest.topology)
             key = _key(guest)
             if guest.at != self.host:
                 self._announced.discard(key)
-                # A running VM without a port was restarted here, and its previous host may be dead.
-                is_running_with_port = guest.state is GuestState.RUNNING and guest.ported
-                if stored is not None and (guest.state is GuestState.COMING or is_running_with_port):
-                    self._fetch_learned_macs(guest, stored)
-                else:
-                    self._learned_macs.pop(key, None)
-            elif stored and guest.ported and guest.state in ANNOUNCED_STATES and key not in self._announced:
+                self._prepare_arrival(guest, stored)
+            elif stored and _is_ready_to_announce(guest) and key not in self._announced:
                 self._announced.add(key)
-                announced[key] = self._announce(guest, stored)
+                learned_counts[key] = self._announce(guest, stored)
         self._override_copies(guests, intent)
-        return announced
+        return learned_counts
+
+    def _prepare_arrival(self, guest: Guest, stored: Stored | None) -> None:
+        """Fetch the learned MAC addresses of another host's VM if it migrates here, or else forget them."""
+        # A running VM without a port was restarted here, and its previous host may be dead.
+        is_running_with_port = guest.state is GuestState.RUNNING and guest.ported
+        if stored is not None and (guest.state is GuestState.COMING or is_running_with_port):
+            self._fetch_learned_macs(guest, stored)
+        else:
+            self._learned_macs.pop(_key(guest), None)
 
     def _override_copies(self, guests: Iterable[Guest], intent: Intent) -> None:
-        """Announce a VM again after another host has unplugged a copy, which may have attracted traffic."""
+        """Announce a VM again after another host has unplugged a copy of it.
+
+        A copy is a second running instance of a VM of this host. While it had a port, it may have attracted
+        the VM's traffic.
+        """
         copies = {}
         for guest in guests:
             for arrival in guest.arrivals:
                 is_unplugged_copy = arrival.running and not arrival.ported and arrival.host != self.host
-                if not is_unplugged_copy or guest.at != self.host:
-                    continue
-                if guest.state is GuestState.RUNNING and guest.topology in intent:
+                if is_unplugged_copy and self._runs_here(guest) and guest.topology in intent:
                     copies[arrival] = guest
         new_copies = copies.keys() - self._unplugged_copies
         if new_copies:
@@ -124,12 +131,16 @@ class ArrivedVms:
             announce_now(self.loop, floating_ip_frames(self.loop.snapshot().last_pass))
         self._unplugged_copies = frozenset(copies)
 
+    def _runs_here(self, guest: Guest) -> bool:
+        return guest.at == self.host and guest.state is GuestState.RUNNING
+
     def _fetch_learned_macs(self, guest: Guest, stored: Stored) -> None:
         """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""
         learn_limits = {end: learn_limit(stored.topology, end) for end in _vm_interfaces(guest, stored)}
         cached = self._learned_macs.get(_key(guest))
         now = time.monotonic()
-        if not any(learn_limits.values()) or (cached is not None and now - cached.read < REFRESH_INTERVAL):
+        is_fresh = cached is not None and now - cached.fetched_at < REFRESH_INTERVAL
+        if is_fresh or not any(learn_limits.values()):
             return
         query = (("topology", guest.topology), ("kind", "learned"))
         try:
@@ -146,10 +157,11 @@ class ArrivedVms:
             )  # fmt: skip
             return
         # The source host is not trusted, so drop numbers that exceed the 48 bits of a MAC address.
-        macs = {
-            end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:limit]
-            for end, limit in learn_limits.items()
-        }
+        valid = [(port, mac) for port, mac in learned if mac >> 48 == 0]
+        macs = {}
+        for end, limit in learn_limits.items():
+            macs_on_port = [mac for port, mac in valid if port == end]
+            macs[end] = macs_on_port[:limit]
         self._learned_macs[_key(guest)] = _LearnedMacs(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
@@ -175,6 +187,10 @@ class ArrivedVms:
                 tag = stored.tags[interfaces[endpoint].network]
                 macs = (mac_number(topology.endpoint_mac(endpoint)), *learned_macs.get(endpoint, ()))
                 yield Frames(bridge, [announcement(mac, tag, port) for mac in macs])
+
+
+def _is_ready_to_announce(guest: Guest) -> bool:
+    return guest.ported and guest.state in ANNOUNCED_STATES
 
 
 def _key(guest: Guest) -> _Key:

@@ -25,16 +25,16 @@ class _OutgoingMigration:
     - `last_running` is when the VM was last seen running on this host.
     - `paused_at` is when the VM was paused, or when this host noticed that the VM had left.
     - `move` is the handover that this host writes, and `handover` is the UUID of its row.
-    - `handed` is when the VM was handed over to the destination host.
-    - `cleared` is when the VM and its ports were gone from this host.
+    - `handed_over_at` is when the VM was handed over to the destination host.
+    - `cleared_at` is when the VM and its ports were gone from this host.
     """
 
     paused_at: float
     last_running: float
     move: Move | None = None
     handover: str = ""
-    handed: float = 0.0
-    cleared: float = 0.0
+    handed_over_at: float = 0.0
+    cleared_at: float = 0.0
     domain: str = ""
 
 
@@ -42,7 +42,7 @@ class OutgoingMigrations:
     """Tracks the migrations away from this host.
 
     This class is not thread-safe, so use it only in the migration coordinator's thread. Other threads may
-    only add migration IDs to the queue `aborted`.
+    only add migration IDs to the queue `aborted`. `kept` holds the records of the ended migrations.
     """
 
     def __init__(
@@ -56,8 +56,8 @@ class OutgoingMigrations:
         self.kept: tuple[Departure, ...] = ()
         self.aborted: Queue[str] = Queue()
         self._host = host
-        self._handover = handover
-        self._paused = paused
+        self._find_handover_id = handover
+        self._read_downtime_ms = paused
         self._migrations: dict[tuple[str, str], _OutgoingMigration] = {}
         self._last_seen_running: dict[tuple[str, str], float] = {}
         self._awaiting_downtime: list[_OutgoingMigration] = []
@@ -98,29 +98,44 @@ class OutgoingMigrations:
         """
         former_count = len(self.kept)
         now = time.monotonic()
-        while not self.aborted.empty():
-            # An aborted migration has no times for the handover, the cleanup and the downtime.
-            self.kept = *self.kept, Departure(time.time_ns() // 10**6, self.aborted.get(), 0, 0, 0)
+        self._record_aborts()
         own_moves = set(moves)
         for guest in guests:
-            key = guest.topology, guest.node
-            migration = self._migrations.get(key)
-            if migration is None:
-                continue
-            if not migration.handover and migration.move is not None and migration.move in own_moves:
-                migration.handover = self._handover(migration.move)
-                migration.handed = now
-            if guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
-                del self._migrations[key]
-                self._last_seen_running.pop(key, None)
-                if migration.handover:
-                    migration.cleared = now
-                    migration.domain = guest.domain
-                    self._awaiting_downtime.append(migration)
-        self._awaiting_downtime = [
-            migration for migration in self._awaiting_downtime if not self._record_departure(migration, now)
-        ]
+            self._track_progress(guest, own_moves, now)
+        still_waiting = []
+        for migration in self._awaiting_downtime:
+            is_recorded = self._record_departure(migration, now)
+            if not is_recorded:
+                still_waiting.append(migration)
+        self._awaiting_downtime = still_waiting
         return len(self.kept) > former_count
+
+    def _record_aborts(self) -> None:
+        while not self.aborted.empty():
+            # An aborted migration has no times for the handover, the cleanup and the downtime.
+            departure = Departure(
+                time=_unix_time_ms(), handover=self.aborted.get(), still=0, cleared=0, paused=0
+            )
+            self.kept = (*self.kept, departure)
+
+    def _track_progress(self, guest: Guest, own_moves: set[Move], now: float) -> None:
+        """Note the time if a migrating VM has just been handed over, or has just vanished from this host."""
+        key = guest.topology, guest.node
+        migration = self._migrations.get(key)
+        if migration is None:
+            return
+        if not migration.handover and migration.move is not None and migration.move in own_moves:
+            migration.handover = self._find_handover_id(migration.move)
+            migration.handed_over_at = now
+        is_gone = guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported
+        if not is_gone:
+            return
+        del self._migrations[key]
+        self._last_seen_running.pop(key, None)
+        if migration.handover:
+            migration.cleared_at = now
+            migration.domain = guest.domain
+            self._awaiting_downtime.append(migration)
 
     def _record_departure(self, migration: _OutgoingMigration, now: float) -> bool:
         """Record that a VM has left this host, and return True.
@@ -128,13 +143,24 @@ class OutgoingMigrations:
         Return False without recording anything if this host is still waiting for libvirt to report the VM's
         downtime.
         """
-        downtime_ms = self._paused(migration.domain, migration.last_running) if migration.domain else 0
-        if downtime_ms is None and now < migration.cleared + MEASURED_SECONDS:
-            return False
-        handover_ms = round((migration.handed - migration.paused_at) * 1000)
-        cleanup_ms = round((migration.cleared - migration.handed) * 1000)
-        departure = Departure(
-            time.time_ns() // 10**6, migration.handover, handover_ms, cleanup_ms, downtime_ms or 0
+        # A namespace has no libvirt domain, and therefore no measured downtime.
+        downtime_ms = (
+            self._read_downtime_ms(migration.domain, migration.last_running) if migration.domain else 0
         )
-        self.kept = *self.kept, departure
+        if downtime_ms is None and now < migration.cleared_at + MEASURED_SECONDS:
+            return False
+        handover_ms = round((migration.handed_over_at - migration.paused_at) * 1000)
+        cleanup_ms = round((migration.cleared_at - migration.handed_over_at) * 1000)
+        departure = Departure(
+            time=_unix_time_ms(),
+            handover=migration.handover,
+            still=handover_ms,
+            cleared=cleanup_ms,
+            paused=downtime_ms or 0,
+        )
+        self.kept = (*self.kept, departure)
         return True
+
+
+def _unix_time_ms() -> int:
+    return time.time_ns() // 10**6

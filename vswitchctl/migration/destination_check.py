@@ -47,6 +47,26 @@ class _Report(NamedTuple):
     uplink_mtus: Mapping[str, int]
 
 
+class _Needs(NamedTuple):
+    """What a VM or namespace depends on.
+
+    `attached` has its own networks, and `routers` the routers of those. `networks` adds the other networks of
+    these routers to `attached`.
+    """
+
+    attached: set[str]
+    routers: set[str]
+    networks: set[str]
+
+
+class _PathKey(NamedTuple):
+    """A key that is equal on two hosts if both report on the same far end, such as a dead host."""
+
+    kind: str
+    topology: str
+    name: str
+
+
 class DestinationCheck:
     """One comparison of other hosts with this host. Each host is asked once, so use a new object later."""
 
@@ -101,29 +121,36 @@ class DestinationCheck:
     def _judge_paths(
         self, stored: Stored, node: str, host: str, health: Sequence[HealthView], fitness: Fitness
     ) -> None:
-        topology = stored.topology
-        attached = _attached_networks(topology, node)
-        routers = {
-            name for name, router in topology.routers.items() if attached.intersection(router.networks)
-        }
-        needed = attached.union(*(networks_of(topology.routers[name]) for name in routers))
-        views = [view for view in health if view.topology in ("", topology.name)]
+        """Add the problems of the destination's uplinks, tunnels and next hops to `fitness`."""
+        needs = _find_needs(stored.topology, node)
+        views = [view for view in health if view.topology in ("", stored.topology.name)]
         if all(view.health in (Health.OK, Health.INACTIVE) for view in views):
             return
+        self._judge_lost_networks(stored, host, views, needs, fitness)
+        self._judge_impaired_paths(views, needs, fitness)
+
+    def _own_faults(self, *kinds: PartKind) -> list[HealthView]:
+        return [view for view in self._own_health if view.health is Health.DOWN and view.kind in kinds]
+
+    def _judge_lost_networks(
+        self, stored: Stored, host: str, views: Sequence[HealthView], needs: _Needs, fitness: Fitness
+    ) -> None:
+        """Add a fault for each needed network from which the destination is cut off."""
         # A dead uplink of this host also makes the destination's paths to this host fail.
-        own_faults = [view for view in self._own_health if view.health is Health.DOWN]
-        own_causes = {view.cause for view in own_faults if view.kind in ("switch", "uplink", "bond")}
-        paths_down_here = {
-            _path_of(view) for view in own_faults if view.kind in ("vlan", "tunnel", "next-hop")
-        }
-        paths_working_here = {_path_of(view) for view in self._own_health if view.health is Health.OK}
+        own_causes = {view.cause for view in self._own_faults("switch", "uplink", "bond")}
         lost_here = find_lost_networks(stored, self._peers.host, self._own_health)
         for network, view in find_lost_networks(stored, host, views).items():
-            is_worse = network in attached or (network in needed and network not in lost_here)
+            is_new_loss = network in needs.networks and network not in lost_here
+            is_worse = network in needs.attached or is_new_loss
             if is_worse and own_causes.isdisjoint(view.explained_by):
                 fitness.faults.append(view.reason)
+
+    def _judge_impaired_paths(self, views: Sequence[HealthView], needs: _Needs, fitness: Fitness) -> None:
+        """Add a fault or a doubt for each unhealthy path, unless that path is down on this host too."""
+        paths_down_here = {_path_of(view) for view in self._own_faults("vlan", "tunnel", "next-hop")}
+        paths_working_here = {_path_of(view) for view in self._own_health if view.health is Health.OK}
         for view in views:
-            if not _concerns(view, needed, routers) or _path_of(view) in paths_down_here:
+            if not _concerns(view, needs.networks, needs.routers) or _path_of(view) in paths_down_here:
                 continue
             loses_next_hop = view.kind == "next-hop" and _path_of(view) in paths_working_here
             if view.health is Health.DOWN and (loses_next_hop or limits_packet_size(view)):
@@ -166,7 +193,9 @@ def _judge_mtus(stored: Stored, node: str, host: str, mtus: Mapping[str, int], f
     for uplink in _uplinks_on(stored, host):
         carried = attached.intersection(carried_by(uplink.node))
         needed = max((topology.networks[name].mtu for name in carried), default=0)
-        for device in uplink.node.interfaces if needed else ():
+        if not needed:  # The uplink carries no network of the node.
+            continue
+        for device in uplink.node.interfaces:
             if device not in mtus:
                 fitness.doubts.append(f"host {host} does not report the MTU of uplink {device}")
             elif mtus[device] < needed:
@@ -175,11 +204,24 @@ def _judge_mtus(stored: Stored, node: str, host: str, mtus: Mapping[str, int], f
                 )
 
 
+def _find_needs(topology: Topology, node: str) -> _Needs:
+    attached = _attached_networks(topology, node)
+    routers = set[str]()
+    networks = set(attached)
+    for name, router in topology.routers.items():
+        if attached.intersection(router.networks):
+            routers.add(name)
+            networks.update(networks_of(router))
+    return _Needs(attached, routers, networks)
+
+
 def _attached_networks(topology: Topology, node: str) -> set[str]:
     """Return the networks of a node's interfaces. A trunk carries all networks of its tenant."""
     networks = set[str]()
     guest = topology.nodes[node]
-    for interface in guest.interfaces.values() if isinstance(guest, (Vm, Namespace)) else ():
+    if not isinstance(guest, (Vm, Namespace)):
+        return networks
+    for interface in guest.interfaces.values():
         networks.add(interface.network)
         if interface.trunk:
             tenant = topology.networks[interface.network].tenant
@@ -187,9 +229,8 @@ def _attached_networks(topology: Topology, node: str) -> set[str]:
     return networks
 
 
-def _path_of(view: HealthView) -> tuple[str, str, str]:
-    """Return a key that is equal on two hosts if both report on the same far end, such as a dead host."""
-    return view.kind, view.topology, view.name
+def _path_of(view: HealthView) -> _PathKey:
+    return _PathKey(view.kind, view.topology, view.name)
 
 
 def _concerns(view: HealthView, networks: set[str], routers: Collection[str]) -> bool:
@@ -197,5 +238,7 @@ def _concerns(view: HealthView, networks: set[str], routers: Collection[str]) ->
     if view.kind == "next-hop" and view.entity:
         relevant_parents = routers if Section.ROUTERS.has(view.entity) else networks
         return split_entity(view.entity).parent in relevant_parents
-    named = {*view.networks, *(blockage.network for blockage in view.blocks)} - {""}
+    named = {blockage.network for blockage in view.blocks}
+    named.update(view.networks)
+    named.discard("")
     return not named or not named.isdisjoint(networks)

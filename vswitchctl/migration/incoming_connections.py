@@ -142,8 +142,9 @@ class ConnectionReceiver:
         unseen = moves - self._seen_moves
         self._seen_moves = moves
         for guest in guests:
-            source = guest.at
-            if (guest.topology, guest.node) not in expected_keys:
+            if (guest.topology, guest.node) in expected_keys:
+                source = guest.at
+            else:
                 # `arrivals` lists only VMs, so check whether a network namespace has just moved to this host.
                 last_move = find_last_handover(guest)
                 is_namespace_here = not guest.domain and guest.at == self.loop.host
@@ -220,35 +221,46 @@ class ConnectionReceiver:
                 interface = self._coming.get(key)
                 if interface is None:
                     continue
-                if (interface.holder, interface.zone) != (holder, zone):  # The earlier copies are useless.
+                if (interface.holder, interface.zone) != (holder, zone):
+                    # The interface has changed its identity or its zone, so the earlier copies are useless.
                     interface = self._coming[key] = _IncomingInterface(holder, zone, interface.source)
-                # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
-                has_zone = self._has_zone(interface)
-                is_ready = guest.ported and has_zone
-                is_final_copy = is_ready and guest.at == self.loop.host
-                is_done = guest.state is GuestState.ABSENT
-                is_refresh_due = is_ready and time.monotonic() - interface.copied_at >= REFRESH_INTERVAL
-                if is_final_copy or is_refresh_due:
-                    replied = self._try_transfer(interface, zone, is_final_copy)
-                    all_replied &= replied
-                    is_done |= is_final_copy and (replied or _has_timed_out(interface))
-                if is_done:
-                    # The VM did not arrive, so delete the conntrack entries that were copied for it.
-                    if has_zone and guest.at != self.loop.host:
-                        self._flush_zone(interface, zone)
-                    with self._lock:
-                        del self._coming[key]
-                        self._has_results = True
+                if not self._advance(guest, interface):
+                    all_replied = False
         return all_replied
+
+    def _advance(self, guest: Guest, interface: _IncomingInterface) -> bool:
+        """Run an interface's transfer if one is due, and forget the interface when its migration is over.
+
+        Return False if the transfer has failed.
+        """
+        # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
+        has_zone = self._has_zone(interface)
+        is_ready = guest.ported and has_zone
+        has_arrived = guest.at == self.loop.host
+        is_final_copy = is_ready and has_arrived
+        is_refresh_due = is_ready and time.monotonic() - interface.copied_at >= REFRESH_INTERVAL
+        succeeded = True
+        if is_final_copy or is_refresh_due:
+            succeeded = self._try_transfer(interface, is_final_copy)
+
+        has_final_copy_ended = is_final_copy and (succeeded or _has_timed_out(interface))
+        if has_final_copy_ended or guest.state is GuestState.ABSENT:
+            if has_zone and not has_arrived:
+                # The migration has failed, so delete the conntrack entries that were copied for it.
+                self._flush_zone(interface)
+            with self._lock:
+                del self._coming[guest.topology, interface.end]
+                self._has_results = True
+        return succeeded
 
     def _has_zone(self, interface: _IncomingInterface) -> bool:
         return self.loop.snapshot().holders.has_zone(interface.zone, interface.holder)
 
-    def _flush_zone(self, interface: _IncomingInterface, zone: int) -> None:
+    def _flush_zone(self, interface: _IncomingInterface) -> None:
         table = connection_table(self.loop, self.appctl)
         try:
             if table is not None:
-                table.empty(zone)
+                table.empty(interface.zone)
         # Only log the error, because the next migration to this host flushes the conntrack zone anyway.
         except VswitchctlError as error:
             LOG.warning(
@@ -257,14 +269,14 @@ class ConnectionReceiver:
                 interface.end, error, extra=about(interface.owner),
             )  # fmt: skip
 
-    def _try_transfer(self, interface: _IncomingInterface, zone: int, is_final_copy: bool) -> bool:
+    def _try_transfer(self, interface: _IncomingInterface, is_final_copy: bool) -> bool:
         """Transfer the connections of an interface, and log the result.
 
         Return False if the transfer fails.
         """
-        self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones | {zone})
+        self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones | {interface.zone})
         try:
-            transfer = self._transfer(interface, zone, is_final_copy)
+            transfer = self._transfer(interface, is_final_copy)
         except VswitchctlError as error:
             LOG.warning(
                 "cannot transfer the connections of interface '%s' from host %s: %s",
@@ -275,22 +287,23 @@ class ConnectionReceiver:
             with self._lock:
                 self._transfers.append(transfer)
                 self._has_results = True
+            copied_count = len(transfer.put.connections) - len(transfer.lost)
+            failed_count = len(transfer.lost) + sum(transfer.put.left.values())
             LOG.info(
                 "transferred %d connections of interface '%s' from host %s, and failed to transfer %d "
                 "connections",
-                len(transfer.put.connections) - len(transfer.lost), interface.end, interface.source,
-                len(transfer.lost) + sum(transfer.put.left.values()),
-                extra=about(interface.owner),
+                copied_count, interface.end, interface.source, failed_count, extra=about(interface.owner),
             )  # fmt: skip
         return True
 
-    def _transfer(self, interface: _IncomingInterface, zone: int, is_final_copy: bool) -> Transfer | None:
+    def _transfer(self, interface: _IncomingInterface, is_final_copy: bool) -> Transfer | None:
         """Fetch an interface's conntrack entries from the source host, and inject them on this host.
 
         Return None if this host has no bridge yet, or if the zone has passed to another holder. Raise
         Unreachable, NotFound or ApplyError if the transfer fails.
         """
         began = time.monotonic()
+        zone = interface.zone
         table = connection_table(self.loop, self.appctl)
         if table is None:
             return None
@@ -339,10 +352,9 @@ class ConnectionReceiver:
         if table is None:
             return
         intent = self.read()
-        waiting = {intent[name].zones.get(end) for name, end in self._coming if name in intent}
-        renewed = {
-            zone for zone in self._transferred_zones - waiting if not count_unrenewed(table.read(zone))
-        }
+        still_copying = {intent[name].zones.get(end) for name, end in self._coming if name in intent}
+        fully_copied = self._transferred_zones - still_copying
+        renewed = {zone for zone in fully_copied if not count_unrenewed(table.read(zone))}
         if renewed:
             self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones - renewed)
             with self._lock:

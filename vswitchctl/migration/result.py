@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from typing import TypeVar
 
@@ -46,36 +46,53 @@ def with_record(
     `names` holds the VM's name and UUID. The callback `aborted` receives the migration ID if the migration is
     aborted.
     """
-    is_recorded = _is_in_topology_of(store, to, names)
-    former_ids = {record.id for record in store.migrations(to)} if is_recorded else set()
-
-    def is_new(record: MigrationView) -> bool:
-        return record.id not in former_ids and record.domain in names
-
-    def has_ended(record: MigrationView) -> bool:
-        return is_new(record) and not record.open
-
-    def is_complete(record: MigrationView) -> bool:
-        # The source host adds its steps only to a migration in which it has written a handover.
-        return has_ended(record) and (not record.handover or record.at(Step.SOURCE_CLEARED) is not None)
-
-    def add_record(step: MigrationProgress) -> MigrationProgress:
-        record = store.wait_migration(to, is_complete, RECORD_TIMEOUT)
-        if record is None:
-            record = next(filter(has_ended, store.migrations(to)), None)
-        paused = step.downtime_ms if record is None or record.paused_ms is None else record.paused_ms
-        return step.model_copy(update={"record": record, "downtime_ms": paused})
-
+    # Only the migrations of VMs that belong to a topology are recorded.
+    records = _NewRecords(store, to, names) if _is_in_topology_of(store, to, names) else None
     with closing(steps):
         try:
             for step in steps:
-                yield add_record(step) if is_recorded and step.phase == "done" else step
+                if records is not None and step.phase == "done":
+                    yield records.add_to(step)
+                else:
+                    yield step
         except (Aborted, GeneratorExit):  # Treat a client that disconnects as an abort.
-            if is_recorded:
+            if records is not None:
                 with suppress(Unreachable):
-                    for record in filter(is_new, store.migrations(to)):
+                    for record in records.read():
                         aborted(record.id)
             raise
+
+
+class _NewRecords:
+    """Finds the records of a VM's migrations that appear after this object was created."""
+
+    def __init__(self, store: Database, destination: str, vm_names: Collection[str]) -> None:
+        self._store = store
+        self._destination = destination
+        self._vm_names = vm_names
+        self._former_ids = {record.id for record in store.migrations(destination)}
+
+    def read(self) -> Iterator[MigrationView]:
+        return filter(self._is_new, self._store.migrations(self._destination))
+
+    def add_to(self, step: MigrationProgress) -> MigrationProgress:
+        """Wait for the complete record, and return the progress message with that record and its downtime."""
+        record = self._store.wait_migration(self._destination, self._is_complete, RECORD_TIMEOUT)
+        if record is None:  # Accept a record that lacks the steps of the source host.
+            record = next((candidate for candidate in self.read() if not candidate.open), None)
+        downtime_ms = step.downtime_ms
+        if record is not None and record.paused_ms is not None:
+            downtime_ms = record.paused_ms
+        return step.model_copy(update={"record": record, "downtime_ms": downtime_ms})
+
+    def _is_new(self, record: MigrationView) -> bool:
+        return record.id not in self._former_ids and record.domain in self._vm_names
+
+    def _is_complete(self, record: MigrationView) -> bool:
+        if not self._is_new(record) or record.open:
+            return False
+        # The source host adds its steps only to a migration in which it has written a handover.
+        return not record.handover or record.at(Step.SOURCE_CLEARED) is not None
 
 
 def _is_in_topology_of(store: Database, host: str, names: Collection[str]) -> bool:

@@ -115,30 +115,39 @@ def expected_moves(guests: Iterable[Guest]) -> list[Move]:
 
 
 def _desired_move(host: str, guest: Guest) -> Move | None:
+    """Return the `Move` that `host` should have in the database for a VM, or None if it should have none."""
     own_move = next((move for move in guest.moves if move.host == host and move.base == guest.base), None)
     if guest.state is GuestState.UNKNOWN:
         return own_move
     if host == guest.home and guest.hosts and guest.at not in guest.hosts:
-        return None  # A host that has left the topology would never hand the VM over.
+        # The VM is assigned to a host that has left the topology, and that would never hand the VM over.
+        return None
     if guest.at == host:
-        candidates = _destination_candidates(host, guest)
-        if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
-            number = next_move_number(guest.moves, guest.home, guest.base)
-            return Move(
-                host=host,
-                topology=guest.topology,
-                node=guest.node,
-                number=number,
-                to=candidates[0],
-                base=guest.base,
-            )
-        # Leave the migration record unchanged while the VM is paused for a migration.
-        # Avoid database writes during a VM's downtime, because every host must process them.
-        return None if host == guest.home and guest.state is not GuestState.COMING else own_move
+        return _move_of_current_host(host, guest, own_move)
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
-    # If a migration failed and the VM still runs here, delete the record of that migration.
-    return None if _may_resume(host, guest) and guest.state is GuestState.RUNNING else own_move
+    if _may_resume(host, guest) and guest.state is GuestState.RUNNING:
+        return None  # The migration has failed and the VM still runs here, so withdraw the handover.
+    return own_move
+
+
+def _move_of_current_host(host: str, guest: Guest, own_move: Move | None) -> Move | None:
+    """Return the desired `Move` of the host to which the VM is assigned. `own_move` is its present one."""
+    candidates = _destination_candidates(host, guest)
+    if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
+        return Move(
+            host=host,
+            topology=guest.topology,
+            node=guest.node,
+            number=next_move_number(guest.moves, guest.home, guest.base),
+            to=candidates[0],
+            base=guest.base,
+        )
+    # A VM that is back at home needs no record. However, the record stays while the VM is still paused,
+    # because every host would have to process the database write during the VM's downtime.
+    if host == guest.home and guest.state is not GuestState.COMING:
+        return None
+    return own_move
 
 
 def _may_resume(host: str, guest: Guest) -> bool:
@@ -166,10 +175,13 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
     arrivals = [arrival for arrival in guest.arrivals if arrival.host != host]
     if is_absent:
         running = [arrival for arrival in arrivals if arrival.running]
-        candidates = [arrival for arrival in running if arrival.ported] or running
+        running_with_port = [arrival for arrival in running if arrival.ported]
+        candidates = running_with_port or running
     else:
         candidates = [arrival for arrival in arrivals if arrival.ported]
-    return [arrival.host for arrival in candidates if arrival.running or len(candidates) == 1]
+    if len(candidates) > 1:
+        candidates = [arrival for arrival in candidates if arrival.running]
+    return [arrival.host for arrival in candidates]
 
 
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:

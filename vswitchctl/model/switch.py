@@ -114,6 +114,15 @@ class PortSecurity(NamedTuple):
     router: bool
 
 
+# The values of `AddressTerm.family` other than the IP versions 4 and 6.
+_MAC_FAMILY = 0
+LINK_LOCAL_OF_MAC = 7
+LINK_LOCAL_OF_NETWORK = 8
+OF_DNS_NAME = 9
+
+_BOTH_IP_VERSIONS = 0
+
+
 @dataclass(frozen=True, slots=True)
 class AddressTerm:
     """A masked address that an ACL rule matches. `family` is 4 or 6 for IP, and 0 for a MAC address.
@@ -131,13 +140,10 @@ class AddressTerm:
     def version(self) -> int:
         """Return the IP version of the packets that the term matches, or 0 for both."""
         if self.family == OF_DNS_NAME:
-            return 0
-        return 6 if self.family in (LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK) else self.family
-
-
-LINK_LOCAL_OF_MAC = 7
-LINK_LOCAL_OF_NETWORK = 8
-OF_DNS_NAME = 9
+            return _BOTH_IP_VERSIONS
+        if self.family in (LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK):
+            return 6
+        return self.family
 
 
 class LocalLink(NamedTuple):
@@ -186,7 +192,8 @@ class AclRule:
     @property
     def of_connections(self) -> bool:
         """Check whether the ACL rule is stateful and matches traffic that conntrack can track."""
-        return self.stateful and self.icmp_type not in UNFOLLOWED.get(self.protocol or 0, ())
+        untracked_icmp_types = UNFOLLOWED.get(self.protocol or 0, ())
+        return self.stateful and self.icmp_type not in untracked_icmp_types
 
     @property
     def logs_opening(self) -> bool:
@@ -199,14 +206,17 @@ class AclRule:
     @property
     def dns_names(self) -> tuple[int, ...]:
         """Return the numbers of the rule's DNS names. Such a rule has no other peers."""
-        peers = self.peers or ()
-        return tuple(term.value for term in peers) if peers and peers[0].family == OF_DNS_NAME else ()
+        if not self.peers or self.peers[0].family != OF_DNS_NAME:
+            return ()
+        return tuple(term.value for term in self.peers)
 
     @property
     def families_apart(self) -> tuple[int, ...]:
         """Return the IP versions to generate flows for, or (0,) if one flow can match IPv4 and IPv6."""
-        has_ip_peers = self.peers is not None and any(term.family for term in self.peers)
-        return self.families if has_ip_peers or self.protocol is not None else (0,)
+        has_ip_peers = self.peers is not None and any(term.family != _MAC_FAMILY for term in self.peers)
+        if has_ip_peers or self.protocol is not None:
+            return self.families
+        return (_BOTH_IP_VERSIONS,)
 
 
 class Coverage(NamedTuple):
@@ -296,10 +306,12 @@ class PortLimits:
 
     @property
     def limits_to(self) -> bool:
+        """Check whether the traffic that the attached device receives is limited."""
         return self.rate_to is not None or self.packets_to is not None
 
     @property
     def limits_groups(self) -> bool:
+        """Check whether broadcast or multicast frames are limited."""
         return self.broadcast is not None or self.multicast is not None
 
 
@@ -778,7 +790,8 @@ class Switch:
     """The input for generating a bridge's flows. Tuples are sorted to make the output deterministic.
 
     `carried` lists the ports that have conntrack entries from a VM migration. `underlay` is set only on an
-    underlay bridge, and `bond` only on a bond's dedicated bridge.
+    underlay bridge, and `bond` only on a bond's dedicated bridge. `sent_on` has the temporary MAC table
+    entries of the VMs that are migrating to this host.
     """
 
     name: str

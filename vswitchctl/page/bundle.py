@@ -88,13 +88,15 @@ def prepare(project: Path, *, with_tools: bool) -> None:
 def _source_checksum() -> str:
     # Hidden files, such as those that editors create, are not packaged.
     sources = sorted(path for path in (PAGE_DIRECTORY / "src").rglob("[!.]*") if path.is_file())
-    return _checksum([*(PAGE_DIRECTORY / name for name in PROJECT_FILES), *sources])
+    project_files = [PAGE_DIRECTORY / name for name in PROJECT_FILES]
+    return _checksum(project_files + sources)
 
 
 def _checksum(paths: Iterable[Path]) -> str:
     digest = hashlib.sha256()
     for path in paths:
-        digest.update(b"%s\0%s\0" % (bytes(path.relative_to(PAGE_DIRECTORY)), path.read_bytes()))
+        name = bytes(path.relative_to(PAGE_DIRECTORY))
+        digest.update(name + b"\0" + path.read_bytes() + b"\0")
     return digest.hexdigest()
 
 
@@ -121,6 +123,7 @@ def _run(command: list[str], project: Path, remedy: str) -> None:
 def _publish(output: Path, directory: Path, checksum: str) -> None:
     """Replace the files in `directory`, and make the new files readable for all users."""
     if directory.exists():
+        # Delete the checksum first, so that a partly deleted directory does not count as complete.
         (directory / CHECKSUM_NAME).unlink(missing_ok=True)
         shutil.rmtree(directory)
     shutil.copytree(output, directory)
@@ -131,8 +134,9 @@ def _publish(output: Path, directory: Path, checksum: str) -> None:
 
 
 if __name__ == "__main__":
+    workspace_argument = Path(sys.argv[1])
     try:
-        prepare(Path(sys.argv[1]), with_tools=True)
-        install(workspace=Path(sys.argv[1]))
+        prepare(workspace_argument, with_tools=True)
+        install(workspace=workspace_argument)
     except BuildError as failure:
         sys.exit(f"cannot build the web UI: {failure}")

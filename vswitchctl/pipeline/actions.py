@@ -2,6 +2,9 @@
 
 Some actions have two valid encodings. This module picks the same encoding as Open vSwitch, so that dumped
 flows can be compared byte for byte.
+
+Each function lists the fields of its action in wire order. `bytes(N)` stands for N bytes of padding or unused
+fields, and `number(N, value)` for an N-byte value that may be a template variable.
 """
 
 from __future__ import annotations
@@ -75,7 +78,7 @@ OFPP_LOCAL = 0xFFFFFFFE
 VID_PRESENT = 0x1000
 """The bit that shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
-# The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions.
+# The numeric codes of standard OpenFlow actions (ofp_action_type).
 _OUTPUT = 0
 _PUSH_VLAN = 17
 _POP_VLAN = 18
@@ -83,6 +86,8 @@ _SET_QUEUE = 21
 _DEC_TTL = 24
 _SET_FIELD = 25
 _EXPERIMENTER = 0xFFFF
+
+# The subtypes of Nicira extension actions, which all have the code `_EXPERIMENTER`.
 _MOVE = 6
 _LOAD = 7
 _RESUBMIT_TABLE = 14
@@ -181,7 +186,8 @@ def _u32(value: int) -> bytes:
 def _encode_action(kind: int, *body: Part) -> tuple[Part, ...]:
     # The header contains the padded length, so a placeholder header is replaced after padding.
     padded = pad((_u16(kind, 0), *body))
-    return (_u16(kind, size(padded)), *padded[1:])
+    header = _u16(kind, size(padded))
+    return (header, *padded[1:])
 
 
 def _encode_nicira(subtype: int, *body: Part) -> tuple[Part, ...]:
@@ -241,9 +247,9 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
 
 def output(port: int | Var) -> Action:
     """Send the packet to the port with this OpenFlow number."""
-    return Action(
-        "output", _encode_action(_OUTPUT, *number(4, port, limit=0xFFFFFFFF), bytes(8)), frozenset({"output"})
-    )
+    max_length_and_padding = bytes(8)
+    parts = _encode_action(_OUTPUT, *number(4, port, limit=0xFFFFFFFF), max_length_and_padding)
+    return Action("output", parts, frozenset({"output"}))
 
 
 def in_port() -> Action:
@@ -279,7 +285,8 @@ def pop_vlan() -> Action:
 
 def set_vlan(vid: int | Var) -> Action:
     """Set the VLAN ID of the outer tag. The bit OFPVID_PRESENT is always added to `vid`."""
-    return set_field(VLAN_VID, vid if isinstance(vid, Var) else vid | VID_PRESENT, base=VID_PRESENT)
+    value = vid if isinstance(vid, Var) else vid | VID_PRESENT
+    return set_field(VLAN_VID, value, base=VID_PRESENT)
 
 
 def set_queue(queue: int | Var) -> Action:
@@ -334,16 +341,17 @@ def ct(
             "a ct action needs the 'commit' flag to use 'exec', 'force' or a conntrack helper"
         )
     if isinstance(zone, Bits):
-        source: tuple[Part, ...] = (_u32(zone.field.action_header), _encode_range(zone))
+        zone_parts: tuple[Part, ...] = (_u32(zone.field.action_header), _encode_range(zone))
     else:
-        source = (_u32(0), *number(2, zone, limit=0xFFFF))
+        # A zero in place of the field header means that the zone is a constant.
+        zone_parts = (_u32(0), *number(2, zone, limit=0xFFFF))
     next_table = bytes([_NO_RECIRCULATION if table is None else table.id])
     nested = [translate, *execute] if translate else execute
     inner = [part for action in nested for part in action.parts]
     flags = (_CT_COMMIT if commit else 0) | (_CT_FORCE if force else 0)
-    parts = _encode_nicira(_CT, _u16(flags), *source, next_table, bytes(3), _u16(helper), *inner)
+    parts = _encode_nicira(_CT, _u16(flags), *zone_parts, next_table, bytes(3), _u16(helper), *inner)
     sets = frozenset({"ct"}).union(*(action.sets for action in execute))
-    return Action("ct", parts, sets, table)
+    return Action("ct", parts, sets=sets, goes_to=table)
 
 
 def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> Action:
@@ -351,7 +359,8 @@ def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> A
 
     Set `end` to 'src' for source NAT or to 'dst' for destination NAT. The port is optional.
     """
-    length, range_flags = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
+    length = 4 if version == 4 else 16
+    range_flags = _NAT_IPV4 if version == 4 else _NAT_IPV6
     direction = {"src": _NAT_SOURCE, "dst": _NAT_DESTINATION}[end]
     port_parts: tuple[Part, ...] = ()
     if port is not None:
@@ -430,7 +439,9 @@ def controller(userdata: bytes, meter: int = 0) -> Action:
     `meter` is the ID of the meter that rate-limits these packets. Without a valid ID, Open vSwitch uses the
     bridge's default controller meter (ofproto_fix_controller_action in ofproto.c).
     """
-    userdata_property = pad((_u16(_USERDATA, 4 + len(userdata)) + userdata,))
+    # A property begins with its type and its length, which includes these four bytes.
+    userdata_header = _u16(_USERDATA, 4 + len(userdata))
+    userdata_property = pad((userdata_header + userdata,))
     meter_property = [_u16(_CONTROLLER_METER, 8) + _u32(meter)] if meter else []
     parts = _encode_nicira(_CONTROLLER, bytes(6), *userdata_property, *meter_property)
     return Action("controller", parts, frozenset({"controller"}))
@@ -581,9 +592,8 @@ def learn(
         # Only NXAST_LEARN2 has a limit. The zeroes say that no field receives the action's result.
         options += (*number(4, limit, limit=0xFFFFFFFF), _u16(0, 0))
     body = [part for spec in specs for part in spec.parts]
-    parts = _encode_nicira(
-        _LEARN2 if limit else _LEARN, *timeouts_and_priority, *cookie_parts, *options, *body
-    )
+    subtype = _LEARN2 if limit else _LEARN
+    parts = _encode_nicira(subtype, *timeouts_and_priority, *cookie_parts, *options, *body)
     return Action("learn", parts, frozenset({f"learn:{table.name}"}))
 
 

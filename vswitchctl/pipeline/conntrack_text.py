@@ -1,5 +1,10 @@
 """Parse the output of `dpctl/dump-conntrack`. See ovs-vswitchd(8) and lib/ct-dpif.c of Open vSwitch.
 
+Each line has the protocol, the two directions and further attributes, as in this wrapped example:
+
+    tcp,orig=(src=10.1.0.21,dst=10.1.0.11,sport=4000,dport=80),
+    reply=(src=10.1.0.11,dst=10.1.0.21,sport=80,dport=4000),zone=5,protoinfo=(state=ESTABLISHED)
+
 The text is untrusted, so the values of known keys are validated completely. Unknown keys are skipped, because
 other versions may print more keys.
 
@@ -58,33 +63,35 @@ def parse_connections(text: str) -> Iterator[Connection]:
 def parse_connection(line: str) -> Connection:
     """Parse one conntrack entry. Raises ValueError if the line is invalid."""
     common_format = _TCP_OR_UDP_LINE.fullmatch(line)
-    if common_format is not None:
-        protocol, source, destination, sport_text, dport_text, *reply, attributes = common_format.groups()
-        src = canonical_address(source)
-        dst = canonical_address(destination)
-        sport = int(sport_text)
-        dport = int(dport_text)
-        reply_src = dst
-        reply_dst = src
-        reply_sport = dport
-        reply_dport = sport
-        # With NAT, the reply has other addresses or ports.
-        if reply != [destination, source, dport_text, sport_text]:
-            reply_source, reply_destination, reply_sport_text, reply_dport_text = reply
-            reply_src = canonical_address(reply_source)
-            reply_dst = canonical_address(reply_destination)
-            reply_sport = int(reply_sport_text)
-            reply_dport = int(reply_dport_text)
-        if sport > _MAX_PORT or dport > _MAX_PORT or reply_sport > _MAX_PORT or reply_dport > _MAX_PORT:
-            raise ValueError(
-                f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_MAX_PORT}"
-            )
-        return Connection(
-            protocol,
-            Ends(src, dst, sport, dport),
-            Ends(reply_src, reply_dst, reply_sport, reply_dport),
-            *_parse_attributes(attributes),
-        )
+    if common_format is None:
+        return _parse_any_format(line)
+    protocol, src_text, dst_text, sport_text, dport_text, *reply_texts, attributes = common_format.groups()
+    src = canonical_address(src_text)
+    dst = canonical_address(dst_text)
+    sport = int(sport_text)
+    dport = int(dport_text)
+    if reply_texts == [dst_text, src_text, dport_text, sport_text]:
+        # Without NAT, the reply mirrors the original direction, so it need not be parsed.
+        reply = Ends(dst, src, dport, sport)
+    else:
+        reply = _parse_translated_reply(*reply_texts)
+    if (
+        sport > _MAX_PORT
+        or dport > _MAX_PORT
+        or reply.source_port > _MAX_PORT
+        or reply.destination_port > _MAX_PORT
+    ):
+        highest_port = max(sport, dport, reply.source_port, reply.destination_port)
+        raise ValueError(f"port {highest_port} is above the maximum of {_MAX_PORT}")
+    return Connection(protocol, Ends(src, dst, sport, dport), reply, *_parse_attributes(attributes))
+
+
+def _parse_translated_reply(src: str, dst: str, sport: str, dport: str) -> Ends:
+    return Ends(canonical_address(src), canonical_address(dst), int(sport), int(dport))
+
+
+def _parse_any_format(line: str) -> Connection:
+    """Parse an entry that may have any protocol and counters. This is slower than the common format."""
     match = _LINE.fullmatch(line)
     if match is None:
         raise ValueError(f"cannot parse this line as a conntrack entry: {line[:200]!r}")
@@ -133,13 +140,13 @@ def _parse_tuple(text: str) -> Ends:
             _parse_number(values, "code", _MAX_BYTE),
         )
     return Ends(
-        canonical_address(values.get("src", "")),
-        canonical_address(values.get("dst", "")),
-        _parse_number(values, "sport", _MAX_PORT),
-        _parse_number(values, "dport", _MAX_PORT),
-        icmp,
-        _parse_number(values, "packets", _MAX_COUNT),
-        _parse_number(values, "bytes", _MAX_COUNT),
+        source=canonical_address(values.get("src", "")),
+        destination=canonical_address(values.get("dst", "")),
+        source_port=_parse_number(values, "sport", _MAX_PORT),
+        destination_port=_parse_number(values, "dport", _MAX_PORT),
+        icmp=icmp,
+        packets=_parse_number(values, "packets", _MAX_COUNT),
+        octets=_parse_number(values, "bytes", _MAX_COUNT),
     )
 
 

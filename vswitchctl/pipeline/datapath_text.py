@@ -11,6 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
+# A flow is one line, which looks like this shortened and wrapped example:
+#   ufid:5c1e..., recirc_id(0),in_port(2),ipv4(src=10.0.0.0/255.0.0.0), packets:37, bytes:3626, used:0.5s,
+#   dp:ovs, actions:ct(zone=5),recirc(0x1)
+# The groups are the UFID, the key, the packets, the bytes and the actions.
 _FLOW = re.compile(
     r"ufid:([0-9a-f-]{36}), ([\w().,:/=+|{}~-]+), packets:(\d+), bytes:(\d+), used:(?:never|[\d.]+s?),"
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
@@ -22,8 +26,8 @@ ovs-vswitchd prints these fields by number, but cannot parse them (format_generi
 An example is `key32(00 00/00 00)`, which stands for IPv6 extension headers since Linux 5.18.
 """
 
-_IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
-_ZONE = re.compile(r"ct_zone\((0x[0-9a-f]+|\d+)")
+_IN_PORT = re.compile(r"(?:^|,)in_port\((?P<number>\d+)\)")
+_ZONE = re.compile(r"ct_zone\((?P<number>0x[0-9a-f]+|\d+)")
 _NON_FORWARDING_ACTION = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
     r"|userspace\(.*\b(?:controller|sFlow)\(.*\)"
@@ -34,17 +38,25 @@ Examples are pop_vlan and sending a copy to the controller. A flow that has only
 packets.
 """
 
-_LENGTH_CHECK = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
+_LENGTH_CHECK = re.compile(r"check_pkt_len\((?P<arguments>size=\d+,gt\(.*\),le\(.*\))\)")
 """A pattern for the datapath action check_pkt_len, which branches on the packet length.
 
 Drop detection ignores the branch for oversized packets, because that branch always sends the packet to the
 controller.
 """
 
-_DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
-_CURRENT_FLOW_COUNT = re.compile(r"\s+flows\s+: \(current (\d+)\)")
-_BRIDGE = re.compile(r"  (\S+):")
+# `upcall/show` prints 'netdev@ovs-netdev:', and below it '  flows : (current 12) (avg 10) ...'.
+_DATAPATH = re.compile(r"(?P<type>netdev|system)@ovs-(?P=type):")
+_CURRENT_FLOW_COUNT = re.compile(r"\s+flows\s+: \(current (?P<count>\d+)\)")
+
+# `dpif/show` prints each datapath, its bridges, and their ports with the OpenFlow and the datapath number:
+#   netdev@ovs-netdev: hit:0 missed:0
+#     br-a:
+#       tap0 1/3: (system)
+_DATAPATH_WITH_COUNTERS = re.compile(r"(?P<type>netdev|system)@ovs-(?P=type): ")
+_BRIDGE = re.compile(r"  (?P<name>\S+):")
 _PORT = re.compile(r"    (\S+) (\d+)/(\d+): \(.*")
+
 # In 'ipv4(src=10.0.0.0/255.0.0.0)', `_GROUP` finds 'ipv4' and its content. `_PART` finds 'src' and its mask.
 _GROUP = re.compile(r"(\w+)\(([^()]*)\)")
 _PART = re.compile(r"(\w+)=[^,/]*/([^,]*)")
@@ -117,9 +129,14 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
         if port is None:
             continue
         zone = _ZONE.search(key)
-        zone_number = int(zone[1], 0) if zone else 0
+        zone_number = int(zone["number"], 0) if zone else 0
         yield Megaflow(
-            ufid=ufid, key=key, port=int(port[1]), zone=zone_number, packets=int(packets), actions=actions
+            ufid=ufid,
+            key=key,
+            port=int(port["number"]),
+            zone=zone_number,
+            packets=int(packets),
+            actions=actions,
         )
 
 
@@ -128,7 +145,7 @@ def _drops_packet(actions: str) -> bool:
         length_check = _LENGTH_CHECK.fullmatch(action)
         if length_check:
             # The last argument, le(...), has the actions for packets that are not too long.
-            *_, short_branch = _split_actions(length_check[1])
+            *_, short_branch = _split_actions(length_check["arguments"])
             if not _drops_packet(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
         elif not _NON_FORWARDING_ACTION.fullmatch(action):
@@ -198,11 +215,11 @@ def parse_sizes(text: str) -> dict[str, int]:
     for line in text.splitlines():
         match = _DATAPATH.fullmatch(line)
         if match:
-            datapath = match[1]
+            datapath = match["type"]
             continue
         current = _CURRENT_FLOW_COUNT.match(line)
         if datapath and current:
-            sizes[datapath] = int(current[1])
+            sizes[datapath] = int(current["count"])
     return sizes
 
 
@@ -212,13 +229,13 @@ def parse_ports(text: str) -> Ports:
     datapath = ""
     bridge = ""
     for line in text.splitlines():
-        datapath_line = re.match(r"(netdev|system)@ovs-\1: ", line)
+        datapath_line = _DATAPATH_WITH_COUNTERS.match(line)
         bridge_line = _BRIDGE.fullmatch(line)
         port_line = _PORT.fullmatch(line)
         if datapath_line:
-            datapath = datapath_line[1]
+            datapath = datapath_line["type"]
         elif bridge_line:
-            bridge = bridge_line[1]
+            bridge = bridge_line["name"]
         elif datapath and bridge and port_line:
             device, ofport, datapath_port = port_line.groups()
             ports[datapath, int(datapath_port)] = bridge, device, int(ofport)

@@ -110,6 +110,9 @@ NXM = 0x0001
 ERIC = 0x1000
 
 
+# An OXM header has 16 bits of class, 7 bits of field number, the mask flag and 8 bits of length.
+_LENGTH_BITS = 0xFF
+
 HAS_MASK = 0x100
 """The bit of an OXM header that shows that a mask follows. The header's length then includes the mask."""
 
@@ -198,12 +201,13 @@ class Field:
     @property
     def length(self) -> int:
         """Return the length of the encoded value in bytes."""
-        return (self.header & 0xFF) - len(self.experimenter)
+        return (self.header & _LENGTH_BITS) - len(self.experimenter)
 
     @property
     def masked_header(self) -> int:
         """Return the OXM header for a match with a mask, whose length counts both the value and the mask."""
-        return (self.header & ~0xFF) | HAS_MASK | (len(self.experimenter) + self.length * 2)
+        masked_length = len(self.experimenter) + self.length * 2
+        return (self.header & ~_LENGTH_BITS) | HAS_MASK | masked_length
 
     @property
     def full(self) -> int:
@@ -215,8 +219,11 @@ def _require(field: str, *values: int) -> Prerequisite:
     return Prerequisite(field, frozenset(values))
 
 
-CT_VALID = (0x20, 0x30)
-"""The ct_state match +trk-inv, which selects tracked and valid packets.
+_CT_INVALID = 0x10
+_CT_TRACKED = 0x20
+
+CT_VALID = (_CT_TRACKED, _CT_TRACKED | _CT_INVALID)
+"""The value and the mask of the ct_state match +trk-inv, which selects tracked and valid packets.
 
 Open vSwitch requires this match before a flow may match the fields of a connection. See ovs-fields(7).
 """
@@ -230,7 +237,7 @@ _UDP = (*_IP, _require("nw_proto", PROTO_UDP))
 _SCTP = (*_IP, _require("nw_proto", PROTO_SCTP))
 _ICMP = (*_IPV4, _require("nw_proto", PROTO_ICMP))
 _ICMPV6 = (*_IPV6, _require("nw_proto", PROTO_ICMPV6))
-_TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
+_TRACKED = (Prerequisite("ct_state", frozenset({_CT_TRACKED}), mask=_CT_TRACKED | _CT_INVALID),)
 # A flow that matches conntrack ports must also match ct_nw_proto.
 # Without ct_nw_proto, Open vSwitch silently omits the ports when it dumps the flow.
 _CT_PORTS = (
@@ -287,6 +294,7 @@ def _declare_field(
     return field
 
 
+# The positional arguments are the name, the OXM class, the field number and the length in bytes.
 CONJ_ID = _declare_field("conj_id", NXM, 37, 4, maskable=False)
 IN_PORT = _declare_field("in_port", OXM, 0, 4, maskable=False)
 _IN_PORT_NXM_HEADER = _oxm_header(OF, number=0, length=2)
@@ -365,9 +373,15 @@ CT_TP_SRC = _declare_field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
 CT_TP_DST = _declare_field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
 METADATA = _declare_field("metadata", OXM, 2, 8)
 
-BY_HEADER: dict[int, Field] = {
-    header & ~0x1FF: field
-    for field in (*FIELDS.values(), IN_PORT_NXM)
-    for header in (field.header, field.action_header)
-}
+
+def _index_by_header() -> dict[int, Field]:
+    fields = {}
+    for field in (*FIELDS.values(), IN_PORT_NXM):
+        for header in (field.header, field.action_header):
+            class_and_number = header & ~(HAS_MASK | _LENGTH_BITS)
+            fields[class_and_number] = field
+    return fields
+
+
+BY_HEADER: dict[int, Field] = _index_by_header()
 """A mapping from OXM header to match field. The keys have the mask flag and the length set to 0."""

@@ -82,7 +82,8 @@ def match_words(text: str, names: Names) -> str:
         if part:
             name, _, value = part.partition("=")
             words.append(_field_words(name, value, names))
-    return ", ".join(dict.fromkeys(filter(None, words))) or "anything"
+    distinct_words = dict.fromkeys(word for word in words if word)
+    return ", ".join(distinct_words) or "anything"
 
 
 def _field_words(name: str, value: str, names: Names) -> str:
@@ -118,8 +119,14 @@ def _value_words(bits: Bits, value: int, names: Names) -> str:
         return f"router {names.routers.get(value, value)}"
     if bits is PUNT_REASON:
         return _punt_words(value & 0xFF)  # The low byte is the opcode.
-    flag = bits.name if value else f"not {bits.name}"
-    return flag if bits.width == 1 else f"{bits.name} {value}"
+    return _plain_value_words(bits, value)
+
+
+def _plain_value_words(bits: Bits, value: int) -> str:
+    """Describe a flag as 'NAME' or 'not NAME', and a wider value as 'NAME 5'."""
+    if bits.width == 1:
+        return bits.name if value else f"not {bits.name}"
+    return f"{bits.name} {value}"
 
 
 _CT_STATE_FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
@@ -135,12 +142,17 @@ _CT_STATE_WORDS = (
 )
 
 
+def _state_bits(text: str, sign: str) -> int:
+    """Return the bits of the ct_state flags that have this sign in a text such as '+trk-inv'."""
+    return sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"{sign}{name}" in text)
+
+
 def _state_words(text: str) -> str:
     """Describe a ct_state match in words. The input is either 'value/mask' or flags such as '+trk-inv'."""
     value, _, mask = text.partition("/")
     if value[:1] in "+-":
-        flags = sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"+{name}" in text)
-        mask_bits = flags | sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"-{name}" in text)
+        flags = _state_bits(text, "+")
+        mask_bits = flags | _state_bits(text, "-")
     else:
         flags = _parse_number(value)
         mask_bits = _parse_number(mask)
@@ -217,21 +229,26 @@ _NAT = re.compile(r"\bnat\b(?:\((src|dst)=([^,)]+))?")
 
 
 def _ct_words(match: re.Match[str], _: Names) -> str:
-    arguments = match[1]
-    table = re.search(r"table=(\d+)", arguments)
+    """Describe an action such as 'ct(commit,table=20,zone=5,nat(src=198.51.100.10))'."""
+    arguments = match["arguments"]
+    table = re.search(r"table=(?P<id>\d+)", arguments)
     nat = _NAT.search(arguments)
     if table and nat:
-        phrases = {
-            "src": "source becomes",
-            "dst": "destination becomes",
-            None: "conntrack translates the addresses if the connection uses NAT",
-        }
-        side, address = nat.groups()
-        translation = f"{phrases[side]} {address or ''}".rstrip()
-        return f"{translation}, then {table_word(int(table[1]))}"
+        return f"{_nat_words(nat)}, then {table_word(int(table['id']))}"
     if "commit" in split_actions(arguments):
-        return "commit the connection" + (" as ended" if "0x1->ct_mark[0]" in arguments else "")
-    return f"send through conntrack, then {table_word(int(table[1]))}" if table else "send through conntrack"
+        marks_as_ended = "0x1->ct_mark[0]" in arguments
+        return "commit the connection as ended" if marks_as_ended else "commit the connection"
+    if table:
+        return f"send through conntrack, then {table_word(int(table['id']))}"
+    return "send through conntrack"
+
+
+def _nat_words(nat: re.Match[str]) -> str:
+    side, address = nat.groups()
+    if side is None:
+        return "conntrack translates the addresses if the connection uses NAT"
+    subject = "source" if side == "src" else "destination"
+    return f"{subject} becomes {address}".rstrip()
 
 
 def _controller_words(match: re.Match[str], _: Names) -> str:
@@ -239,6 +256,11 @@ def _controller_words(match: re.Match[str], _: Names) -> str:
     opcode = userdata[3:5]  # The second byte of a text such as '76.20'.
     words = _punt_words(_parse_number(f"0x{opcode}"))
     return f"{words}, limited by meter {meter}" if meter else words
+
+
+def _length_check_words(match: re.Match[str], _: Names) -> str:
+    packet_length = int(match["length"]) - ETHERNET  # The action counts the Ethernet header too.
+    return f"set flag {TOO_LARGE.name} if the packet exceeds {packet_length} bytes"
 
 
 def _punt_words(number: int) -> str:
@@ -268,7 +290,10 @@ def _mark_words(value: str) -> str:
     value_text, _, mask = value.partition("/")
     bits = _parse_number(value_text)
     mask_bits = _parse_number(mask or "0xffffffff")
-    words = [if_set if bits & bit else if_clear for bit, if_set, if_clear in _MARKS if mask_bits & bit]
+    words = []
+    for bit, if_set, if_clear in _MARKS:
+        if mask_bits & bit:
+            words.append(if_set if bits & bit else if_clear)
     return "connection " + ", ".join(words)
 
 
@@ -301,43 +326,55 @@ _FIELD_FORMATTERS: dict[str, Callable[[str], str]] = {
     "icmpv6_code": _prefix_formatter("code"),
     "arp_op": lambda value: {"1": "request", "2": "reply"}.get(value, f"arp_op {value}"),
 }
+
+# Each entry has the pattern of an action, and a function of the match and the `Names` that describes it.
+# The first matching pattern wins.
 _ACTION_FORMATTERS = (
     (
-        re.compile(r"resubmit\(,(\d+)\)$"),
-        lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
+        re.compile(r"resubmit\(,(?P<table>\d+)\)$"),
+        lambda match, _: f"look up the packet in table {table_word(int(match['table']))}",
     ),
-    (re.compile(r"ct\((.*)\)$"), _ct_words),
+    (re.compile(r"ct\((?P<arguments>.*)\)$"), _ct_words),
     # Hide a standalone `nat` line, because `ofproto/trace` already shows it inside `ct(nat)`.
     (re.compile(r"nat(\(.*)?$"), lambda match, _: ""),
-    (re.compile(r"clone\((.*)\)$"), lambda match, names: f"a copy ({action_words(match[1], names)})"),
+    (
+        re.compile(r"clone\((?P<actions>.*)\)$"),
+        lambda match, names: f"a copy ({action_words(match['actions'], names)})",
+    ),
     (re.compile(r"learn\(.*"), lambda match, _: "learn the sender's address"),
-    (re.compile(r"conjunction\(\d+,(\d+)/(\d+)\)$"), lambda match, _: f"condition {match[1]} of {match[2]}"),
+    (
+        re.compile(r"conjunction\(\d+,(?P<clause>\d+)/(?P<clauses>\d+)\)$"),
+        lambda match, _: f"condition {match['clause']} of {match['clauses']}",
+    ),
     (re.compile(r"controller\(userdata=([\da-f.]+)(?:,meter_id=(\d+))?\)$"), _controller_words),
     (
-        re.compile(rf"set_field:(\w+)/0xffff->{PUNT_REASON.field.name}$"),
-        lambda match, names: _value_words(PUNT_REASON, _parse_number(match[1]), names),
+        re.compile(rf"set_field:(?P<reason>\w+)/0xffff->{PUNT_REASON.field.name}$"),
+        lambda match, names: _value_words(PUNT_REASON, _parse_number(match["reason"]), names),
     ),
-    (re.compile(r"meter:(\d+)$"), lambda match, _: f"apply meter {match[1]}"),
+    (re.compile(r"meter:(?P<id>\d+)$"), lambda match, _: f"apply meter {match['id']}"),
     (
-        re.compile(r"set_queue:(\d+)$"),
-        lambda match, _: f"use queue {match[1]} if the output port has that queue",
+        re.compile(r"set_queue:(?P<id>\d+)$"),
+        lambda match, _: f"use queue {match['id']} if the output port has that queue",
     ),
     (re.compile(r"push_vlan:.*"), lambda match, _: ""),
     (
-        re.compile(r"set_field:(\w+)->vlan_vid$"),
-        lambda match, _: f"add VLAN tag {_parse_number(match[1]) & _VLAN_ID_MASK}",
+        re.compile(r"set_field:(?P<vid>\w+)->vlan_vid$"),
+        lambda match, _: f"add VLAN tag {_parse_number(match['vid']) & _VLAN_ID_MASK}",
     ),
     (re.compile(r"pop_vlan$"), lambda match, _: "remove VLAN tag"),
     (
-        re.compile(r"check_pkt_larger\((\d+)\)->.*"),
-        lambda match, _: f"set flag {TOO_LARGE.name} if the packet exceeds {int(match[1]) - ETHERNET} bytes",
+        re.compile(r"check_pkt_larger\((?P<length>\d+)\)->.*"),
+        _length_check_words,
     ),
     (
-        re.compile(r"multipath\(nw_src,\d+,modulo_n,(\d+),.*"),
-        lambda match, _: f"select one of {match[1]} shares by the source address",
+        re.compile(r"multipath\(nw_src,\d+,modulo_n,(?P<count>\d+),.*"),
+        lambda match, _: f"select one of {match['count']} shares by the source address",
     ),
     (re.compile(r"dec_ttl$"), lambda match, _: "decrement TTL"),
-    (re.compile(r"set_field:(.*)->(\w+)$"), lambda match, _: f"set {match[2]} to {match[1]}"),
+    (
+        re.compile(r"set_field:(?P<value>.*)->(?P<field>\w+)$"),
+        lambda match, _: f"set {match['field']} to {match['value']}",
+    ),
 )
 
 

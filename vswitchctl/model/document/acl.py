@@ -16,7 +16,7 @@ from vswitchctl.model.document.value_types import (
     Entity,
     names_joined_vm,
 )
-from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOLS_WITH_PORTS
 
 # These limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
 MAX_RULES = 1000
@@ -37,7 +37,7 @@ MLD_TYPES = (130, 131, 132, 143)
 ND_TYPES = (133, 134, 135, 136)
 """The types of router and neighbour discovery (RFC 4861)."""
 
-UNFOLLOWED = {1: (9, 10, 17, 18), 58: (139, 140)}
+UNFOLLOWED: dict[int, tuple[int, ...]] = {ICMP: (9, 10, 17, 18), ICMPV6: (139, 140)}
 """The harmless ICMP and ICMPv6 types that conntrack marks as invalid, by IP protocol number.
 
 They are router discovery (RFC 1256), address mask (RFC 950) and node information (RFC 4620).
@@ -52,11 +52,11 @@ PORT_MEANT = (
 
 def _parse_port(value: Any) -> int | str:
     text = str(whole(value)).strip()
-    match = re.fullmatch(r"(\d{1,5})(?:-(\d{1,5}))?", text)
+    match = re.fullmatch(r"(?P<first>\d{1,5})(?:-(?P<last>\d{1,5}))?", text)
     if match is None or isinstance(value, bool):
         raise ValueError(PORT_MEANT)
-    first = int(match[1])
-    last = int(match[2] or match[1])
+    first = int(match["first"])
+    last = int(match["last"] or match["first"])
     if not first <= last <= 65535:
         raise ValueError(PORT_MEANT)
     return first if first == last else f"{first}-{last}"
@@ -90,27 +90,40 @@ def expand_peer(value: Any) -> Any:
         return {}
     if value.strip().lower() == "outside":
         return {"outside": True}
-    if re.fullmatch(r"(\*|[A-Za-z0-9_-]+)(\.[A-Za-z0-9_-]+)*\.[A-Za-z]{2,}\.?", value):
+    _refuse_plain_name(value)
+    return {"cidr": value}
+
+
+# These patterns recognise the names that users write by mistake in place of an address.
+_DNS_NAME = r"(\*|[A-Za-z0-9_-]+)(\.[A-Za-z0-9_-]+)*\.[A-Za-z]{2,}\.?"  # *.example.net
+_NETWORK_OR_GROUP = "[A-Za-z0-9_.-]*[A-Za-z][A-Za-z0-9_.-]*"  # red-web
+_NODE_AND_INTERFACE = "[A-Za-z0-9_.-]+:[A-Za-z0-9_.:-]+"  # web1:eth0
+_NETWORK_AND_MEMBER = f"{_NETWORK_OR_GROUP}/.+"  # red-web/web1
+_NON_IPV6_CHARACTER = "[^0-9A-Fa-f:.]"
+
+
+def _refuse_plain_name(value: str) -> None:
+    """Raise ValueError with the correct spelling if a peer looks like a name instead of an address."""
+    if re.fullmatch(_DNS_NAME, value):
         raise ValueError(
             "a plain value for an ACL peer must be an IP address or subnet; to match a DNS name, write "
             f'{{dns: "{value}"}}. To match a network or a group, write {{network: NAME}} or {{group: NAME}}'
         )
-    if re.fullmatch("[A-Za-z0-9_.-]*[A-Za-z][A-Za-z0-9_.-]*", value):
+    if re.fullmatch(_NETWORK_OR_GROUP, value):
         raise ValueError(
             "a plain value for an ACL peer must be an IP address or subnet; to match a network, write "
             f"{{network: {value}}}. To match a group, write {{group: {value}}}"
         )
-    if re.fullmatch("[A-Za-z0-9_.-]+:[A-Za-z0-9_.:-]+", value) and re.search("[^0-9A-Fa-f:.]", value):
+    if re.fullmatch(_NODE_AND_INTERFACE, value) and re.search(_NON_IPV6_CHARACTER, value):
         raise ValueError(
             "a plain value for an ACL peer must be an IP address or subnet; to match an interface, "
             f'write {{interface: "{value}"}}'
         )
-    if re.fullmatch("[A-Za-z0-9_.-]*[A-Za-z][A-Za-z0-9_.-]*/.+", value):
+    if re.fullmatch(_NETWORK_AND_MEMBER, value):
         raise ValueError(
             "a plain value for an ACL peer must be an IP address or subnet; write "
             f"{{interface: {value}}} for a VM, or {{portgroup: {value}}} for a port group"
         )
-    return {"cidr": value}
 
 
 def _expand_log(value: Any) -> Any:
@@ -324,7 +337,8 @@ class RuleBase(BaseModel):
                 f"the key '{forbidden_key}' is not allowed in a rule with direction '{self.direction}'; name "
                 f"the peer with the key '{peer_key}'"
             )
-        if self.peer.dns and (self.direction, self.action, self.stateful) != ("out", "allow", True):
+        allows_outbound_connections = self.direction == "out" and self.action == "allow" and self.stateful
+        if self.peer.dns and not allows_outbound_connections:
             raise ValueError(
                 "the peer 'dns' works only in a stateful rule with 'direction: out' and 'action: allow', "
                 "because the switch knows only the addresses that were looked up; allow the names that the "

@@ -27,7 +27,7 @@ MAX_PROBING_BRIDGES = 256
 _CHECK = r"[tT][cC][pP]|/[A-Za-z0-9._~!$&'()*+,;=:@/?%-]{0,254}"
 """The values of the key `check`. A path can contain the characters of RFC 3986 sections 3.3 and 3.4."""
 
-_PORTS = re.compile(r"\s*(\d{1,5})\s*(?:-\s*(\d{1,5})\s*)?")
+_PORTS = re.compile(r"\s*(?P<first>\d{1,5})\s*(?:-\s*(?P<last>\d{1,5})\s*)?")
 
 
 def _parse_ipv4(text: str) -> IPv4Address:
@@ -59,8 +59,8 @@ def _parse_ports(value: object) -> object:
     match = _PORTS.fullmatch(value) if isinstance(value, str) else None
     if match is None:
         raise ValueError("a port must be a number or a range, e.g. 443 or '8000-8100'")
-    first = int(match[1])
-    last = int(match[2] or match[1])
+    first = int(match["first"])
+    last = int(match["last"] or match["first"])
     if not 1 <= first <= last <= 65535:
         raise ValueError("ports must be between 1 and 65535, and a range must begin with the lower port")
     return str(first) if first == last else f"{first}-{last}"
@@ -175,11 +175,16 @@ class Range(NamedTuple):
         The number is a power of two. It can exceed the pool size, so that the load is spread evenly.
         """
         size = self.last - self.first + 1
-        return size if size.bit_count() == 1 else min(MAX_POOL, 4 << size.bit_length())
+        if size.bit_count() == 1:  # The size is a power of two, so each address gets one bucket.
+            return size
+        next_power_of_two = 1 << size.bit_length()
+        return min(MAX_POOL, 4 * next_power_of_two)
 
     def paired_address(self, inside_address: int) -> int:
         """Return the NAT pool address to which the given inside address is always translated."""
-        return self.first + inside_address % self.shares % (self.last - self.first + 1)
+        size = self.last - self.first + 1
+        bucket = inside_address % self.shares
+        return self.first + bucket % size
 
     @property
     def prefixes(self) -> tuple[tuple[int, int], ...]:
@@ -238,7 +243,9 @@ def rule_path(rule: int) -> str:
         return ""
     if rule >= FORWARD_RULE:
         return f"forwards/{rule - FORWARD_RULE}"
-    return f"floating/{rule - FLOATING_RULE}" if rule >= FLOATING_RULE else str(rule)
+    if rule >= FLOATING_RULE:
+        return f"floating/{rule - FLOATING_RULE}"
+    return str(rule)
 
 
 def place_in_list(rule: int) -> int:
@@ -250,4 +257,6 @@ def place_in_list(rule: int) -> int:
         return 0
     if rule >= FORWARD_RULE:
         return rule - FORWARD_RULE
-    return rule - FLOATING_RULE if rule >= FLOATING_RULE else rule
+    if rule >= FLOATING_RULE:
+        return rule - FLOATING_RULE
+    return rule

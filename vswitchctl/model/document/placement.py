@@ -41,11 +41,16 @@ def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
     for name, node in topology.nodes.items():
         # Use `type(node) is Bridge`, because `isinstance` is slow when the type does not match.
         if type(node) is Bridge and node.switch is not None:
-            switch = switches.get(node.switch)
-            sessions = {**(switch.sessions if switch else {}), name: node.openflow or ""}
-            manager = node.host or _only_host(topology) or ""
-            address = node.address or ""
-            switches[node.switch] = RemoteSwitch(manager, node.ovsdb or "", address, sessions)
+            # Several bridges can be on one switch, and each adds its own session.
+            earlier = switches.get(node.switch)
+            sessions = dict(earlier.sessions) if earlier else {}
+            sessions[name] = node.openflow or ""
+            switches[node.switch] = RemoteSwitch(
+                manager=node.host or _only_host(topology) or "",
+                ovsdb=node.ovsdb or "",
+                address=node.address or "",
+                sessions=sessions,
+            )
     return switches
 
 
@@ -82,7 +87,7 @@ class _LinkedNodes(NamedTuple):
 @derived_index("links")
 def _linked_nodes(_: Topology, appended: Appended[_LinkedNodes]) -> _LinkedNodes:
     earlier = appended.earlier or _LinkedNodes([], {})
-    # This runs for every link of a large topology, for which `split_end` is too slow.
+    # Take 'node' from each 'node:interface'. `split_end` is too slow for all links of a large topology.
     pairs = [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0]) for link in appended.entries]
     neighbours = defaultdict[str, list[str]](list)
     for a, b in pairs:
@@ -97,15 +102,26 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
     infrastructure = index_nodes(topology).infrastructure
     node_hosts = {}
     for name, node in topology.nodes.items():
+        # A node that is not infrastructure is a VM or namespace, so skip the slow checks of its type.
         place = _declared_location(node, only_host) if name in infrastructure else node.host  # type: ignore[union-attr]  # VMs and namespaces have a host.
         if place is not None:
             node_hosts[name] = place
-    unplaced = topology.nodes.keys() - node_hosts.keys()
-    unplaced -= {name for name, node in infrastructure.items() if isinstance(node, (Bridge, Spanning))}
-    neighbours = _linked_nodes(topology).neighbours
-    # Place each node without an explicit host on the host of its neighbour.
     # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
-    queue = list(node_hosts)
+    never_inferred = {name for name, node in infrastructure.items() if isinstance(node, (Bridge, Spanning))}
+    unplaced = topology.nodes.keys() - node_hosts.keys() - never_inferred
+    _place_beside_neighbours(node_hosts, unplaced, _linked_nodes(topology).neighbours)
+    if only_host is not None:
+        for name, node in topology.nodes.items():
+            if name not in node_hosts and not isinstance(node, Spanning):
+                node_hosts[name] = only_host
+    return node_hosts
+
+
+def _place_beside_neighbours(
+    node_hosts: dict[str, str], unplaced: set[str], neighbours: Mapping[str, list[str]]
+) -> None:
+    """Move nodes from `unplaced` to `node_hosts`, giving each the host of the nearest placed node."""
+    queue = list(node_hosts)  # This is a breadth-first search, so the queue grows during the loop.
     for placed in queue:
         if not unplaced:
             break
@@ -114,14 +130,6 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
                 unplaced.remove(name)
                 node_hosts[name] = node_hosts[placed]
                 queue.append(name)
-    if only_host is not None:
-        nodes = topology.nodes.items()
-        node_hosts |= {
-            name: only_host
-            for name, node in nodes
-            if name not in node_hosts and not isinstance(node, Spanning)
-        }
-    return node_hosts
 
 
 def daemons(topology: Topology) -> Mapping[str, str]:
@@ -133,13 +141,13 @@ def daemons(topology: Topology) -> Mapping[str, str]:
     }
 
 
-def _declared_location(node: Node, only: str | None) -> str | None:
+def _declared_location(node: Node, only_host: str | None) -> str | None:
     """Return the host or remote switch that the topology file specifies for a node, or None.
 
-    The argument `only` is the default host for bridges in a single-host topology.
+    The argument `only_host` is the default host for bridges in a single-host topology.
     """
     if isinstance(node, Bridge):
-        return node.switch or node.host or only
+        return node.switch or node.host or only_host
     return None if isinstance(node, Spanning) else node.host
 
 
@@ -178,7 +186,8 @@ def local_part(topology: Topology, host: str, home: str) -> Topology:
 def with_only_nodes(topology: Topology, nodes: Mapping[str, Node]) -> Topology:
     """Return the topology reduced to the given nodes and the links between these nodes."""
     pairs = _linked_nodes(topology).pairs
-    links = tuple(compress(topology.links, [a in nodes and b in nodes for a, b in pairs]))
+    is_link_kept = [a in nodes and b in nodes for a, b in pairs]
+    links = tuple(compress(topology.links, is_link_kept))
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
@@ -210,15 +219,16 @@ def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
     overlays = {name for name, node in infrastructure.items() if type(node) is Overlay}
     for number, link in enumerate(topology.links):
         a, b = link.ends
-        if not ((a in bridges and b in bridges) or a in overlays or b in overlays):
+        may_be_tunnel = (a in bridges and b in bridges) or a in overlays or b in overlays
+        if not may_be_tunnel:
             continue
         kind = tunnel_kind(topology, link, places)
         if not kind:
             continue
         for end, peer in link.ways:
-            mesh = topology.nodes.get(peer)
-            if isinstance(mesh, Overlay):
-                yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], link=number, mesh=peer)
+            peer_node = topology.nodes.get(peer)
+            if isinstance(peer_node, Overlay):
+                yield TunnelEnd(end, kind, peer_node.port or UDP_PORTS[kind], link=number, mesh=peer)
             elif isinstance(topology.nodes.get(end), Bridge):
                 yield TunnelEnd(end, kind, link.port or UDP_PORTS[kind], link=number, mesh="")
 

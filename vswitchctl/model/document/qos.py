@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from decimal import Decimal
+from itertools import product
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import (
@@ -32,9 +33,14 @@ MAX_METER_VALUE = 0xFFFFFFFF
 Both fields of ofp_meter_band_drop have 32 bits.
 """
 
+_CLASS_SELECTORS = {f"cs{number}": 8 * number for number in range(8)}
+_ASSURED_FORWARDING = {
+    f"af{group}{drop}": 8 * group + 2 * drop for group, drop in product(range(1, 5), range(1, 4))
+}
+
 DSCP = {
-    **{f"cs{number}": 8 * number for number in range(8)},
-    **{f"af{group}{drop}": 8 * group + 2 * drop for group in range(1, 5) for drop in range(1, 4)},
+    **_CLASS_SELECTORS,
+    **_ASSURED_FORWARDING,
     "ef": 46,
     "va": 44,
     "le": 1,
@@ -57,23 +63,32 @@ def _split_number_and_unit(value: str, units: Mapping[str, int]) -> tuple[str, s
         raise ValueError(f"the value has no unit; write {_suggest_units(number, is_size)}")
     if unit in ("k", "m", "g", "t") and not is_size:
         unit += "bit"
-    unit = unit if unit in units else unit.removesuffix("s")
-    if unit in units:
-        return number, unit
-    prefix = re.fullmatch("([kmgt]?)(bp|b)?", unit)
-    if prefix is None:
-        raise ValueError(f"unknown unit '{written}'; use one of these units: {', '.join(units)}")
-    as_bytes = f"{number}{prefix[1]}byte" if is_size else f"{float(number) * 8:.15g}{prefix[1]}bit"
-    as_bits = f"{number}{prefix[1]}bit"
-    raise ValueError(
+    if unit not in units:
+        unit = unit.removesuffix("s")  # Accept a plural such as 'mbits'.
+    if unit not in units:
+        raise _unit_error(number, written, unit, units)
+    return number, unit
+
+
+def _unit_error(number: str, written: str, unit: str, units: Mapping[str, int]) -> ValueError:
+    """Explain why a unit is refused. `written` is the user's spelling, and `unit` is its normalised form."""
+    # Units such as 'mb' and 'mbps' are ambiguous. The final 's' has already been removed.
+    ambiguous = re.fullmatch("(?P<prefix>[kmgt]?)(bp|b)?", unit)
+    if ambiguous is None:
+        return ValueError(f"unknown unit '{written}'; use one of these units: {', '.join(units)}")
+    prefix = ambiguous["prefix"]
+    as_bits = f"{number}{prefix}bit"
+    # A rate has no unit for bytes, so its suggestion is converted to bits.
+    as_bytes = f"{number}{prefix}byte" if "byte" in units else f"{float(number) * 8:.15g}{prefix}bit"
+    return ValueError(
         f"the unit '{written}' is ambiguous, because some tools read the unit as bits, and others such "
         f"as tc(8) read the unit as bytes; write {as_bits} for bits, or {as_bytes} for bytes"
     )
 
 
-def _suggest_units(number: str, sizes: bool) -> str:
+def _suggest_units(number: str, is_size: bool) -> str:
     """Return suggestions such as '64byte or 64bit' for a number that the user wrote without a unit."""
-    if sizes:
+    if is_size:
         return f"{number}byte or {number}bit"
     if float(number) >= _BITS["mbit"]:
         return f"{number}bit"
@@ -128,11 +143,11 @@ def _parse_burst(value: Any) -> str:
 
 
 def _parse_packet_rate(value: Any) -> int:
-    match = re.fullmatch(r"(\d+)\s*([a-zA-Z]*)", str(whole(value)).strip())
-    unit = "pps" if match is None else (match[2] or "pps").lower()
+    match = re.fullmatch(r"(?P<count>\d+)\s*(?P<unit>[a-zA-Z]*)", _text(value).strip())
+    unit = match["unit"].lower() if match and match["unit"] else "pps"
     if match is None or isinstance(value, bool) or unit not in _PACKETS:
         raise ValueError("not a number of packets per second; write a value such as 100pps or 2kpps")
-    number = int(match[1]) * _PACKETS[unit]
+    number = int(match["count"]) * _PACKETS[unit]
     if not 0 < number <= MAX_METER_VALUE:
         raise ValueError(
             "a packet rate must be between 1 and 4294967295 packets per second; write a value such as "
@@ -142,11 +157,11 @@ def _parse_packet_rate(value: Any) -> int:
 
 
 def _parse_dscp(value: Any) -> int | str:
-    number = whole(value)
-    if type(number) is int and number in range(64):
-        return number
-    if isinstance(number, str) and number.lower() in DSCP:
-        return number.lower()
+    dscp = whole(value)
+    if type(dscp) is int and dscp in range(64):  # `isinstance` would also accept a boolean.
+        return dscp
+    if isinstance(dscp, str) and dscp.lower() in DSCP:
+        return dscp.lower()
     raise ValueError(
         f"not a DSCP value; write a number from 0 to 63, or one of these names: {', '.join(DSCP)}"
     )
@@ -210,15 +225,15 @@ if TYPE_CHECKING:
 
 else:
     # The models are created dynamically, because their field name 'in' is a Python keyword.
-    def _ways(name: str, kind: Any, schema: Mapping[str, Any]) -> type[BothWays]:
+    def _create_both_ways_model(name: str, kind: Any, schema: Mapping[str, Any]) -> type[BothWays]:
         inbound = key(None, schema=schema, description="The rate limit for traffic to the interface.")
         outbound = key(None, schema=schema, description="The rate limit for traffic from the interface.")
         keys = {"in": (kind | None, inbound), "out": (kind | None, outbound)}
         return create_model(name, __base__=BothWays, __doc__=BothWays.__doc__, **keys)
 
-    RateBothWays = _ways("RateBothWays", Rate, patterns.RATE)
-    BurstBothWays = _ways("BurstBothWays", Burst, patterns.BURST)
-    PacketsBothWays = _ways("PacketsBothWays", PacketRate, patterns.PACKETS)
+    RateBothWays = _create_both_ways_model("RateBothWays", Rate, patterns.RATE)
+    BurstBothWays = _create_both_ways_model("BurstBothWays", Burst, patterns.BURST)
+    PacketsBothWays = _create_both_ways_model("PacketsBothWays", PacketRate, patterns.PACKETS)
 
 Rates = Annotated[RateBothWays, _both_directions_validator(_parse_rate)]
 Bursts = Annotated[BurstBothWays, _both_directions_validator(_parse_burst)]

@@ -36,11 +36,12 @@ def _clean_address(value: str, info: ValidationInfo) -> str:
     raise ValueError(f"an address in a topology cannot have an IPv6 zone ID; write {without_zone}")
 
 
-_HOST_BITS: Final = {
-    family: {str(length): (1 << (bits - length)) - 1 for length in range(bits + 1)}
-    for family, bits in ((AF_INET, 32), (AF_INET6, 128))
-}
-"""A lookup table of inverted netmasks. For example, `_HOST_BITS[AF_INET]['24']` is 0xff."""
+def _host_masks(address_bits: int) -> dict[str, int]:
+    return {str(length): (1 << (address_bits - length)) - 1 for length in range(address_bits + 1)}
+
+
+_HOST_MASKS: Final = {AF_INET: _host_masks(32), AF_INET6: _host_masks(128)}
+"""A lookup table of inverted netmasks. For example, `_HOST_MASKS[AF_INET]['24']` is 0xff."""
 
 
 def as_numbers(text: str) -> tuple[int, int] | None:
@@ -51,17 +52,19 @@ def as_numbers(text: str) -> tuple[int, int] | None:
     """
     address, _, length = text.partition("/")
     family = AF_INET6 if ":" in address else AF_INET
-    host_bits = _HOST_BITS[family].get(length)
-    if host_bits is None or (family == AF_INET6 and "." in address):
+    host_mask = _HOST_MASKS[family].get(length)
+    if host_mask is None or (family == AF_INET6 and "." in address):
         return None
     try:
         packed = inet_pton(family, address)
     except (OSError, ValueError):
         return None
-    return (int.from_bytes(packed, "big"), host_bits) if inet_ntop(family, packed) == address else None
+    if inet_ntop(family, packed) != address:  # The text is not canonical.
+        return None
+    return int.from_bytes(packed, "big"), host_mask
 
 
-def _parse_subnet(value: str, info: ValidationInfo, what: str) -> str:
+def _parse_subnet(value: str, info: ValidationInfo, error_prefix: str) -> str:
     numbers = as_numbers(value)
     if numbers is not None:
         number, host_mask = numbers
@@ -71,7 +74,7 @@ def _parse_subnet(value: str, info: ValidationInfo, what: str) -> str:
     try:
         network = ip_network(text)
     except ValueError as error:
-        raise ValueError(f"{what}: {error}") from error
+        raise ValueError(f"{error_prefix}: {error}") from error
     if "/" not in text and not _is_stored(info) and ends_in_zero(network.network_address):
         raise ValueError(
             f"the subnet has no prefix length; write {text}/{probable_length(network.network_address)} "
@@ -174,7 +177,8 @@ def mac(value: str) -> str:
     if not _MAC_PATTERN.fullmatch(text):
         raise ValueError("a MAC address must be six pairs of hex digits, e.g. 02:00:00:00:00:01")
     digits = re.sub("[^0-9a-f]", "", text)
-    if int(digits[:2], 16) & 1:
+    first_byte = int(digits[:2], 16)
+    if first_byte & 1:  # The lowest bit marks a group address (IEEE 802.3).
         raise ValueError("this is a multicast MAC address; the second hex digit must be even")
     if not int(digits, 16):
         raise ValueError("the all-zero MAC address is invalid; write another address, e.g. 02:00:00:00:00:01")

@@ -121,18 +121,36 @@ def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespa
     """
     generated = dict[str, Interface]()
     for name, interface in node.interfaces.items():
-        if interface.trunk is not None and not (isinstance(node, Vm) and tag_of(name)):
-            declared_networks = {
-                sibling.network
-                for sibling_name, sibling in node.interfaces.items()
-                if name in (sibling_name, base_of(sibling_name))
-            }
-            for network_name, network in networks.items():
-                if network.tenant != node.tenant or network.vlan is None or network_name in declared_networks:
-                    continue
+        if interface.trunk is None:
+            continue
+        if isinstance(node, Vm) and tag_of(name):  # A VLAN interface of a VM cannot carry further VLANs.
+            continue
+        declared_networks = _networks_on_device(node, name)
+        for network_name, network in networks.items():
+            is_carried = network.tenant == node.tenant and network.vlan is not None
+            if is_carried and network_name not in declared_networks:
                 generated[f"{name}.{network.vlan}"] = Interface(network=network_name, port_security=False)
     added = {name: interface for name, interface in generated.items() if name not in node.interfaces}
-    return node.model_copy(update={"interfaces": {**node.interfaces, **added}}) if added else node
+    if not added:
+        return node
+    return node.model_copy(update={"interfaces": {**node.interfaces, **added}})
+
+
+def _networks_on_device(node: Namespace | Vm, device: str) -> set[str]:
+    """Return the networks of an interface such as 'eth0', and of its VLAN interfaces such as 'eth0.101'."""
+    return {
+        interface.network for name, interface in node.interfaces.items() if device in (name, base_of(name))
+    }
+
+
+def _inherit_lan_networks(nodes: dict[str, Node], lans: Mapping[str, Lan]) -> None:
+    """Give each uplink that names no networks those of its LAN."""
+    for name, node in nodes.items():
+        if not isinstance(node, Uplink) or node.network or node.trunk:
+            continue
+        lan = lans.get(node.lan or "")
+        if lan:
+            nodes[name] = node.model_copy(update={"network": lan.network, "trunk": lan.trunk})
 
 
 def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network]) -> None:
@@ -238,11 +256,7 @@ class Topology(Entity):
                         shared_with_host=lan.shared_with_host,
                     )
                     links[number] = link.model_copy(update={"ends": (end, name)})
-        # An uplink that names no networks inherits those of its LAN.
-        for name, node in nodes.items():
-            lan = lans.get(node.lan or "") if isinstance(node, Uplink) else None
-            if isinstance(node, Uplink) and lan and not (node.network or node.trunk):
-                nodes[name] = node.model_copy(update={"network": lan.network, "trunk": lan.trunk})
+        _inherit_lan_networks(nodes, lans)
         # The model is frozen, so this validator has to write to `__dict__` directly.
         self.__dict__.update(nodes=nodes, links=tuple(links))
         return self
@@ -254,10 +268,11 @@ class Topology(Entity):
         # A stored topology already contains its VLAN interfaces.
         networks = {} if info.context is STORED else info.data.get("networks", {})
         tagged = {name: network for name, network in networks.items() if network.vlan is not None}
-        if tagged:
-            _refuse_large_trunks(nodes, tagged)
+        if not tagged:
+            return dict(nodes)
+        _refuse_large_trunks(nodes, tagged)
         return {
-            name: with_trunk(node, tagged) if tagged and isinstance(node, EndpointNode) else node
+            name: with_trunk(node, tagged) if isinstance(node, EndpointNode) else node
             for name, node in nodes.items()
         }
 
@@ -274,7 +289,7 @@ class Topology(Entity):
         for link in links:
             linked.update(link.ends)
             if link.kind != "vlan":
-                switches.update(link.ways)
+                switches.update(link.ways)  # Map each end of the link to the opposite end.
         missing_links = unlinked(interfaces, switches, linked)
         return (*links, *(Link(ends=ends, kind="vlan") for ends in missing_links))
 
@@ -315,13 +330,13 @@ class Topology(Entity):
             for end, interface in self.endpoints().items()
             if interface.qos or interface.storm or interface.network in limited_networks
         ]
-        return tuple(end for end in (*candidates, *uplinks) if self._metered(end))
+        return tuple(end for end in (*candidates, *uplinks) if self._is_rate_limited(end))
 
-    def _metered(self, end: str) -> bool:
+    def _is_rate_limited(self, end: str) -> bool:
         interface = self.interface(end)
         profile = self.qos.get(interface.qos or "") if interface is not None else None
-        rates = profile is not None and any((profile.max_rate, profile.max_pps, profile.min_rate))
-        return rates or bool(self.storm(end))
+        has_rate = profile is not None and any((profile.max_rate, profile.max_pps, profile.min_rate))
+        return has_rate or bool(self.storm(end))
 
     def endpoint_mac(self, end: str) -> str:
         """Return the MAC address of the interface 'node:interface'.

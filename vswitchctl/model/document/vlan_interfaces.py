@@ -13,13 +13,13 @@ from vswitchctl.model.identifiers import split_end
 TAGS = range(1, 4095)
 """The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6)."""
 
-_TAGGED = re.compile(r"(.+)\.(\d+)")
+_TAGGED = re.compile(r"(?P<parent>.+)\.(\d+)")
 
 
 def base_of(name: str) -> str:
     """Return the parent of a VLAN interface ('eth0' for 'eth0.101'), or '' for any other interface."""
     match = _TAGGED.fullmatch(name)
-    return match[1] if match else ""
+    return match["parent"] if match else ""
 
 
 def carrier_of(end: str) -> str:
@@ -31,8 +31,12 @@ def carrier_of(end: str) -> str:
 def tag_of(name: str) -> int:
     """Return the VLAN ID in a name such as 'eth0.101', or 0 if the name ends in no valid VLAN ID."""
     digits = name.rpartition(".")[2]
-    tag = int(digits) if digits.isascii() and digits.isdecimal() and len(digits) <= 4 else 0
-    return tag if tag in TAGS and str(tag) == digits else 0  # The comparison rejects leading zeros.
+    if not (digits.isascii() and digits.isdecimal() and len(digits) <= 4):
+        return 0
+    if digits.startswith("0"):  # Each VLAN ID has only one spelling.
+        return 0
+    tag = int(digits)
+    return tag if tag in TAGS else 0
 
 
 def nic_of(name: str) -> str:

@@ -8,6 +8,10 @@ LACP_REMEDY: Final = (
     "put the ports of the physical switch into one link aggregation group with LACP, or choose a 'mode' "
     "without 'lacp' in the topology"
 )
+_LINK_REMEDY: Final = (
+    "check the cable and the port of the physical switch, and use 'ip -br link' to check "
+    "that the interface is up"
+)
 
 
 class BondMember(NamedTuple):
@@ -37,8 +41,8 @@ class BondState(NamedTuple):
         """Return a summary of the bond's members, such as 'wan0 active, wan1 down'."""
         texts = []
         for member in self.members:
-            words = [member.name, self._describe_status(member)]
-            texts.append(" ".join(word for word in words if word))
+            status = self._describe_status(member)
+            texts.append(f"{member.name} {status}" if status else member.name)
         return ", ".join(texts)
 
     def _describe_status(self, member: BondMember) -> str:
@@ -58,20 +62,7 @@ class BondState(NamedTuple):
         """Return the bond's problem and a remedy, or None if every member works."""
         down = [f"'{member.name}'" for member in self.members if not member.up]
         if down:
-            consequence = (
-                "the bond carries no traffic"
-                if len(down) == len(self.members)
-                else "the other bond members carry all traffic"
-            )
-            names = ", ".join(down)
-            state = f"bond member {names} is down" if len(down) == 1 else f"bond members {names} are down"
-            return (
-                f"{state}, and {consequence}",
-                (
-                    "check the cable and the port of the physical switch, and use 'ip -br link' to check "
-                    "that the interface is up"
-                ),
-            )
+            return self._describe_down_members(down), _LINK_REMEDY
         no_lacp = [f"'{name}'" for name in self.without_partner]
         if no_lacp:
             return (
@@ -79,3 +70,11 @@ class BondState(NamedTuple):
                 LACP_REMEDY,
             )
         return None
+
+    def _describe_down_members(self, quoted_names: list[str]) -> str:
+        names = ", ".join(quoted_names)
+        is_single = len(quoted_names) == 1
+        state = f"bond member {names} is down" if is_single else f"bond members {names} are down"
+        if len(quoted_names) == len(self.members):
+            return f"{state}, and the bond carries no traffic"
+        return f"{state}, and the other bond members carry all traffic"

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 
 ISOLATED: Final = "isolated"
 _VLANS: Final = "vlans="
-_VLAN = re.compile(r"(\d{1,4})(?::(p?u?))?")
+_VLAN = re.compile(r"(?P<vid>\d{1,4})(?::(?P<flags>p?u?))?")
+"""Matches one VLAN, such as '42:pu'. The flag 'p' stands for `pvid`, and 'u' for `untagged`."""
 
 
 class PortVlan(NamedTuple):
@@ -51,5 +52,5 @@ def port_vlans(words: str) -> Iterator[PortVlan]:
         for text in word.removeprefix(_VLANS).split(","):
             match = _VLAN.fullmatch(text)
             if match is not None:
-                flags = match[2] or ""
-                yield PortVlan(int(match[1]), "p" in flags, "u" in flags)
+                flags = match["flags"] or ""
+                yield PortVlan(vid=int(match["vid"]), pvid="p" in flags, untagged="u" in flags)

@@ -90,14 +90,14 @@ class JoinedNic(NamedTuple):
     @property
     def nic(self) -> JoiningNic:
         return JoiningNic(
-            self.topology,
-            self.network,
-            self.portgroup,
-            self.domain,
-            self.name,
-            self.mac,
-            self.problem,
-            self.exact_name,
+            topology=self.topology,
+            network=self.network,
+            portgroup=self.portgroup,
+            domain=self.domain,
+            name=self.name,
+            mac=self.mac,
+            problem=self.problem,
+            exact_name=self.exact_name,
         )
 
     @property
@@ -173,7 +173,9 @@ def libvirt_names(topology: Topology) -> Mapping[str, str]:
 
 def libvirt_name(name: str, network: Network) -> str:
     """Return a network's name in libvirt. With `libvirt: true`, it is the same as in the topology."""
-    return name if network.libvirt in (None, OWN_NAME) else network.libvirt
+    if network.libvirt in (None, OWN_NAME):
+        return name
+    return network.libvirt
 
 
 def network_uuid(topology: str, network: str) -> str:
@@ -183,14 +185,14 @@ def network_uuid(topology: str, network: str) -> str:
     """
     digest = hashlib.blake2b(f"{topology}/{network}".encode(), digest_size=10).digest()
     value = bytearray(_UUID_PREFIX + digest)
-    value[6] = 0x80 | (value[6] & 0x0F)  # The version.
-    value[8] = 0x80 | (value[8] & 0x3F)  # The variant.
+    value[6] = 0x80 | (value[6] & 0x0F)  # The upper four bits of byte 6 hold the version, 8.
+    value[8] = 0x80 | (value[8] & 0x3F)  # The upper two bits of byte 8 hold the variant, binary 10.
     return str(UUID(bytes=bytes(value)))
 
 
 def is_ours(uuid: str) -> bool:
     """Check whether vswitchctl created the libvirt network with this UUID."""
-    version_digit = uuid[14:15]
+    version_digit = uuid[14:15]  # This is the V in xxxxxxxx-xxxx-Vxxx-xxxx-xxxxxxxxxxxx.
     return uuid.replace("-", "").startswith(_UUID_PREFIX.hex()) and version_digit == "8"
 
 

@@ -60,12 +60,16 @@ def whole_topology(name: str) -> Owner:
 def parse_owner(text: str) -> Owner | None:
     """Split a text such as 'lab/nodes/web1' into topology and object. Return None if it is invalid."""
     topology, slash, entity = text.removeprefix(OWNER_PREFIX).partition("/")
-    return Owner(topology, EntityId(entity)) if slash and topology and entity else None
+    if not (slash and topology and entity):
+        return None
+    return Owner(topology, EntityId(entity))
 
 
 def parse_alias(alias: str | None) -> Owner | None:
     """Parse a device's ifalias, such as 'vswitchctl:lab/nodes/br-a'. Return None for other aliases."""
-    return parse_owner(alias) if alias and alias.startswith(OWNER_PREFIX) else None
+    if not alias or not alias.startswith(OWNER_PREFIX):
+        return None
+    return parse_owner(alias)
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,7 +239,7 @@ def carries_tunnels(owner: Owner) -> bool:
 def carries_bond(owner: Owner, bridge: str) -> bool:
     """Check whether vswitchctl created the bridge only to hold the bond of an uplink.
 
-    These bridges are recognised by their generated names.
+    Such a bridge has a generated name, whereas an ordinary bridge has the name of the node that owns it.
     """
     return Section.NODES.has(owner.entity) and owner.entity != Section.NODES.id(bridge)
 
@@ -597,7 +601,10 @@ class DesiredState:
     @property
     def towards(self) -> Mapping[PortKey, str]:
         """Return a mapping from each tunnel port to the bridge at the remote end of the tunnel."""
-        return {key: b if a == key.bridge else a for key, (_, a, b) in self.tunnels.items()}
+        remote_bridges = {}
+        for port, (_topology, first_bridge, second_bridge) in self.tunnels.items():
+            remote_bridges[port] = second_bridge if first_bridge == port.bridge else first_bridge
+        return remote_bridges
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,7 +59,9 @@ class RemoteCapture:
         if self.error or not self._remote_id:
             return
         content = CaptureStop(id=self._remote_id).model_dump_json().encode()
-        request = PeerRequest(f"{_PATH}:stop", (), "POST", _JSON_HEADERS, content, seconds=REPLY_TIMEOUT)
+        request = PeerRequest(
+            f"{_PATH}:stop", method="POST", headers=_JSON_HEADERS, content=content, seconds=REPLY_TIMEOUT
+        )
         try:
             self._peers.ask(self.host, request)
         except VswitchctlError as error:
@@ -70,6 +72,7 @@ class RemoteCapture:
             self._report_failure(Unreachable("the host did not send its last packets in time"))
 
     def _run(self) -> None:
+        """Receive packets, and reconnect after each failure until the capture stops or is forbidden."""
         while True:
             try:
                 with closing(self._open()) as response:
@@ -87,6 +90,7 @@ class RemoteCapture:
                 return
 
     def _report_failure(self, error: VswitchctlError) -> None:
+        """Warn if the endpoint is on the failed host. Otherwise, only note the first failure."""
         if self.host in self._stream.hosts:
             self.warn(str(error))
         elif self.error is None:
@@ -106,7 +110,9 @@ class RemoteCapture:
         try:
             with self._store.grant(GrantedRequest(self._peers.host, self.host, "POST", path)) as secret:
                 headers = {**_JSON_HEADERS, GRANT_HEADER: secret}
-                request = PeerRequest(quote(path), (), "POST", headers, content, seconds=REPLY_TIMEOUT)
+                request = PeerRequest(
+                    quote(path), method="POST", headers=headers, content=content, seconds=REPLY_TIMEOUT
+                )
                 return self._peers.open(self.host, request)
         except Forbidden as error:
             raise Forbidden(
@@ -121,17 +127,12 @@ class RemoteCapture:
             raise error_from_response(response)
         stream = self._stream
         splitter = PcapSplitter(self._request.snaplen)
-        dropped = 0
+        counted_drops = 0
         for update in _parse_updates(response):
-            if self.error and update.hosts:
-                self.warn("the endpoint was on the host before the capture could connect")
-            if self.error:
-                stream.note(f"the capture is connected to host '{self.host}' again")
-            self._remote_id = update.id
-            self.error = None
+            self._mark_connected(update)
             stream.add_packets(splitter.split(b64decode(update.pcap)))
-            stream.add_drops(update.dropped - dropped)
-            dropped = update.dropped
+            stream.add_drops(update.dropped - counted_drops)  # Each update has the total so far.
+            counted_drops = update.dropped
             for message in update.notes:
                 stream.note(message)
             for message in update.warnings:
@@ -144,11 +145,21 @@ class RemoteCapture:
                 return
         raise Unreachable("the host's daemon ended the capture")
 
+    def _mark_connected(self, update: CaptureUpdate) -> None:
+        """Record that the host replies, and tell the user if it has recovered from a failure."""
+        if self.error:
+            if update.hosts:
+                self.warn("the endpoint was on the host before the capture could connect")
+            self._stream.note(f"the capture is connected to host '{self.host}' again")
+        self._remote_id = update.id
+        self.error = None
+
 
 def _parse_updates(response: httpx.Response) -> Iterator[CaptureUpdate]:
     """Yield each update of the reply. Raise ValueError if an update is malformed or too large."""
     pending = bytearray()
     for chunk in response.iter_raw():
+        # Each update is one line of JSON, which may have begun in an earlier chunk.
         *line_ends, rest = chunk.split(b"\n")
         for line_end in line_ends:
             yield CaptureUpdate.model_validate_json(pending + line_end)

@@ -52,6 +52,7 @@ class Target:
         mac = self.nic.mac
         nics = []
         for vm in vms:
+            # `silent` lists the libvirt URIs that do not reply, so their data may be outdated.
             if vm.active and vm.uri not in observed.silent:
                 nics += [nic for nic in vm.interfaces if nic.mac == mac]
         if nics and nics[0].type not in TAP_INTERFACE_TYPES:
@@ -77,37 +78,47 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
     reachable_hosts = find_destination_hosts(topology, node_name) if may_move(node) else frozenset[str]()
     destinations = tuple(sorted(reachable_hosts - {host}))
     if isinstance(node, Vm):
-        return Target(name, host, destinations, VifKey(node.domain, nic_of(interface)), tag_of(interface))
+        nic = VifKey(node.domain, nic_of(interface))
+        return Target(name, host, destinations, nic=nic, vlan=tag_of(interface))
     bridges = {key for key, other in topology.nodes.items() if type(other) in (Bridge, LinuxBridge)}
-    if not any(own_end == end and peer in bridges for own_end, peer, _ in links_of(topology, node_name)):
+    peers = (peer for local_end, peer, _ in links_of(topology, node_name) if local_end == end)
+    if bridges.isdisjoint(peers):
         raise UserError(
             f"cannot capture '{name}', because the interface is not linked to a bridge",
             f"on host '{host}', run: ip netns exec {node_name} tcpdump -n -i {interface}",
         )
-    veths = (device_name(topology.name, end, bridge) for bridge in bridges & nodes_at(stored, local_host))
+    local_bridges = bridges & nodes_at(stored, local_host)
+    veths = (device_name(topology.name, end, bridge) for bridge in local_bridges)
     return Target(name, host, destinations, veths=tuple(veths))
 
 
 def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
     matches = vm_endpoints(intent, text) or _match_declared_interfaces(intent, text)
     if not matches:
-        ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
-        names = ends if ":" in text else {split_end(end).node for end in ends}
-        raise unknown_vm(intent, text) or NotFound(
-            f"'{text}' is not the name of a VM, a namespace or one of their interfaces",
-            suggest_name(text, names, "the endpoints are:")
-            or "to list the interfaces, run: vswitchctl show interfaces",
-        )
+        raise unknown_vm(intent, text) or _unknown_endpoint(intent, text)
     by_name = {f"{stored.topology.name}/{end}": (stored, end) for stored, end in matches}
-    # The capture of a VM's NIC includes the packets of the NIC's VLAN interfaces.
-    choices = [
-        name
-        for name, (stored, end) in by_name.items()
-        if type(stored.topology.nodes[split_end(end).node]) is not Vm or carrier_of(name) not in by_name
-    ]
+    choices = []
+    for name, (stored, end) in by_name.items():
+        node = stored.topology.nodes[split_end(end).node]
+        # The capture of a VM's NIC includes the packets of the NIC's VLAN interfaces.
+        is_included_in_nic = type(node) is Vm and carrier_of(name) in by_name
+        if not is_included_in_nic:
+            choices.append(name)
     if len(choices) > 1:
         raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")
     return by_name[choices[0]]
+
+
+def _unknown_endpoint(intent: Intent, text: str) -> NotFound:
+    ends = set[str]()
+    for stored in intent.values():
+        ends.update(stored.topology.endpoints())
+    names = ends if ":" in text else {split_end(end).node for end in ends}
+    suggestion = suggest_name(text, names, "the endpoints are:")
+    return NotFound(
+        f"'{text}' is not the name of a VM, a namespace or one of their interfaces",
+        suggestion or "to list the interfaces, run: vswitchctl show interfaces",
+    )
 
 
 def _match_declared_interfaces(intent: Intent, text: str) -> list[tuple[Stored, str]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from functools import cached_property
 from ipaddress import ip_interface
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.diagnostics.verification.view import line_of
@@ -26,6 +26,36 @@ _DIRECTIONS: Final[dict[str, Literal["in", "out"]]] = {ACL_FROM.name: "out", ACL
 
 _IPV6_PROTOCOLS: Final = {"tcp6": "tcp", "udp6": "udp", "sctp6": "sctp", "icmp6": "icmpv6"}
 """The names that conntrack uses for the IPv6 shorthands of ovs-fields(7)."""
+
+
+class _PacketHeaders(NamedTuple):
+    """The headers of a dropped packet as text. Unknown headers are empty."""
+
+    protocol: str
+    source: str
+    destination: str
+    port: str
+
+
+def _parse_headers(packet: str) -> _PacketHeaders:
+    """Parse a text such as 'tcp,nw_src=10.1.0.11,nw_dst=10.1.0.0/24,tp_dst=80', without masked values."""
+    fields = [field.partition("=") for field in packet.split(",")]
+    exact = {name: value for name, _, value in fields if value and "/" not in value}
+    keyword = next((name for name, _, value in fields if not value), "")  # 'tcp' in the example.
+    protocol = exact.get("nw_proto") or _IPV6_PROTOCOLS.get(keyword, keyword)
+    return _PacketHeaders(
+        protocol=protocol,
+        source=exact.get("nw_src") or exact.get("ipv6_src") or exact.get("arp_spa", ""),
+        destination=exact.get("nw_dst") or exact.get("ipv6_dst") or exact.get("arp_tpa", ""),
+        port=exact.get(f"{protocol}_dst") or exact.get("tp_dst", ""),
+    )
+
+
+def _is_inbound(connection: ConnectionView) -> bool:
+    """Check whether the peer opened a connection, rather than the interface."""
+    if connection.router:
+        return connection.direction == "in"
+    return not connection.mark & FROM_PORT
 
 
 class Attribution:
@@ -67,7 +97,7 @@ class Attribution:
         """Describe a conntrack entry."""
         end = connection.interface
         original = connection.original
-        inbound = connection.direction == "in" if connection.router else not connection.mark & FROM_PORT
+        inbound = _is_inbound(connection)
         peer_address = original.source if inbound else original.destination
         peer = self._find_peer(end, peer_address)
         decision: dict[str, Any] = {"verdict": "allowed"}
@@ -91,15 +121,19 @@ class Attribution:
         original = connection.original
         protocol = int(name) if name.isdecimal() else PROTOCOL_NUMBERS.get(name)
         interface = self._topology.interface(connection.interface)
-        if interface is None or protocol is None or original.icmp_type not in (None, ECHO[version]):
+        is_icmp_other_than_echo = original.icmp_type not in (None, ECHO[version])
+        if interface is None or protocol is None or is_icmp_other_than_echo:
             return {"reason": "the rule is unknown"}
         direction = "in" if inbound else "out"
         if not self._rulings.policy.filter(interface.acls, direction).entries:
             return {"reason": f"the ACLs have no {direction}bound rules"}
-        port = ECHO[version] if protocol in (ICMP, ICMPV6) else original.destination_port or 0
+        # For ICMP, the rule lookup takes the type in place of the port.
+        port = ECHO[version] if protocol in (ICMP, ICMPV6) else (original.destination_port or 0)
         bits = self._rulings.link_local_bits(interface.network, peer_address)
         entry = self._rulings.find_rule(interface.acls, direction, peer_address, protocol, port, bits)
-        acl, number = (entry.acl, entry.number) if entry else (interface.acls[0], 0)
+        # Without a matching rule, point to the start of the first ACL.
+        acl = entry.acl if entry else interface.acls[0]
+        number = entry.number if entry else 0
         line = line_of(self._stored, Section.ACLS.id(acl), number)
         if entry and entry.allows:
             return {"acl": acl, "rule": number, "line": line}
@@ -110,25 +144,22 @@ class Attribution:
 
     def of_drop(self, drop: DroppedPacket) -> ObservedTraffic:
         """Describe a dropped packet. A header that the datapath has recorded only in part is omitted."""
-        fields = [field.partition("=") for field in drop.packet.split(",")]
-        headers = {name: value for name, _, value in fields if value and "/" not in value}
-        keyword = next((name for name, _, value in fields if not value), "")
-        protocol = headers.get("nw_proto") or _IPV6_PROTOCOLS.get(keyword, keyword)
-        source_address = headers.get("nw_src") or headers.get("ipv6_src") or headers.get("arp_spa", "")
-        to_address = headers.get("nw_dst") or headers.get("ipv6_dst") or headers.get("arp_tpa", "")
-        port = headers.get(f"{protocol}_dst") or headers.get("tp_dst")
-        direction = _DIRECTIONS.get(drop.table)
+        headers = _parse_headers(drop.packet)
+        direction = _DIRECTIONS.get(drop.table)  # This is None unless an ACL table dropped the packet.
         if direction == "out":
             source = drop.interface
+        elif self._topology.interface(drop.entered):
+            source = drop.entered
         else:
-            source = drop.entered if self._topology.interface(drop.entered) else ""
-        to = drop.interface if direction == "in" else self._find_peer(source, to_address)
+            source = ""  # The packet entered through a port that is not an interface, such as a tunnel.
+        to = drop.interface if direction == "in" else self._find_peer(source, headers.destination)
         node = self._topology.nodes.get(split_end(source or to).node)
         return ObservedTraffic(
             topology=drop.topology, generation=self._stored.generation,
             tenant=getattr(node, "tenant", drop.tenant),
-            source=source or self._find_peer(to, source_address), source_address=source_address,
-            to=to, to_address=to_address, protocol=protocol, port=int(port, 0) if port else None,
+            source=source or self._find_peer(to, headers.source), source_address=headers.source,
+            to=to, to_address=headers.destination,
+            protocol=headers.protocol, port=int(headers.port, 0) if headers.port else None,
             verdict=drop.verdict if drop.verdict in ("blocked", "rejected") else "dropped",
             interface=drop.interface if direction else "", direction=direction or "",
             **self._explain_drop(drop),
