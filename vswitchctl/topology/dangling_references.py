@@ -35,12 +35,16 @@ def exported(stored: Stored) -> Topology:
     """Return the effective topology with its disconnected nodes as declared, so that a copy loses nothing."""
     topology = stored.topology
     declared = stored.declared
-    names = stored.disconnected
-    if not names:
+    disconnected = stored.disconnected
+    if not disconnected:
         return topology
-    nodes = {**topology.nodes, **{name: declared.nodes[name] for name in names}}
-    links = (link for link in declared.links if any(split_end(end).node in names for end in link.ends))
-    return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
+    restored_nodes = {name: declared.nodes[name] for name in disconnected}
+    restored_links = [
+        link for link in declared.links if any(split_end(end).node in disconnected for end in link.ends)
+    ]
+    return topology.model_copy(
+        update={"nodes": {**topology.nodes, **restored_nodes}, "links": (*topology.links, *restored_links)}
+    )
 
 
 @derived("nodes", "links", "networks", "qos")
@@ -69,6 +73,7 @@ def _find_dangling(topology: Topology, acls: frozenset[str]) -> Iterator[tuple[s
 
 
 def _disconnect(stored: Stored, missing: Mapping[str, str]) -> Stored:
+    """Remove the interfaces and links of the nodes in `missing`, which names the object that each lacks."""
     topology = stored.topology
 
     def stays(end: str) -> bool:

@@ -29,7 +29,8 @@ def policy_notes(document: Document) -> tuple[Finding, ...]:
     searches = (search for hooks in load_hooks(CheckHooks).values() for search in hooks.notes)
     all_notes = chain.from_iterable(search(topology, sources) for search in searches)
     notes = sort_findings(islice(all_notes, MAX_FINDINGS))
-    if next(all_notes, None) is None:
+    are_all_listed = next(all_notes, None) is None
+    if are_all_listed:
         return notes
     place = place_of_source(sources.get("topology", ""))
     message = f"only the first {MAX_FINDINGS:,} notes are listed"

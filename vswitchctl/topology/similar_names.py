@@ -21,6 +21,7 @@ def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
     `cutoff` is the minimum similarity, from 0 to 1. The value 1 requires equal names, ignoring case.
     """
     candidates = list(known)[:MAX_COMPARED_NAMES]
+    # The list is reversed, so that the first of several names that differ only in case wins.
     by_lowercase = {candidate.lower(): candidate for candidate in reversed(candidates)}
     matches = difflib.get_close_matches(name[:64].lower(), by_lowercase, n=1, cutoff=cutoff)
     return by_lowercase[matches[0]] if matches else None

@@ -43,19 +43,25 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
             f"the link {' - '.join(unrelated_link.ends)} does not connect to node '{name}'",
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
-    # Build a temporary Topology to generate the node's implicit VLAN interfaces and their links.
+    expanded = _with_implied_vlans(topology, name, node, links)
+    complete = expanded.nodes[name]
+    return node_change_set(
+        topology, name, complete if isinstance(complete, EndpointNode) else node, expanded.links, source
+    )
+
+
+def _with_implied_vlans(
+    topology: Topology, name: str, node: Namespace | Vm, links: Collection[Link]
+) -> Topology:
+    """Return a topology of one node and its switches. Validating it adds VLAN interfaces and their links."""
     switches = {end: topology.nodes[end] for link in links for end in link.ends if end in topology.nodes}
-    expanded = Topology.model_validate(
+    return Topology.model_validate(
         {
             "name": topology.name,
             "networks": topology.networks,
             "nodes": {**switches, name: node},
             "links": links,
         }
-    )
-    complete = expanded.nodes[name]
-    return node_change_set(
-        topology, name, complete if isinstance(complete, EndpointNode) else node, expanded.links, source
     )
 
 

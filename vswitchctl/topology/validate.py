@@ -130,7 +130,7 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
         for index in range(len(rules)):
             sources[Section.ACLS.part(name, index + 1)] = str(place(("acls", name, index)))
     for name, router in topology.routers.items():
-        sources |= {path: str(place(document_path)) for path, document_path in _router_rules(name, router)}
+        sources |= {entity: str(place(path)) for entity, path in _router_rules(name, router)}
     sources |= {placed.entity: str(place(placed.path)) for placed in list_assertions(topology.expect)}
     for number, link in enumerate(topology.links):
         sources[Section.LINKS.id(link_name(link))] = str(place(("links", number)))
@@ -315,13 +315,28 @@ def edit_errors(
     errors = tuple(issue for issue in found if issue.severity == "error")
     if before is None or not errors:
         return errors, ()
+    return _split_new_from_stored(errors, topology, former, before, only_removes=only_removes)
+
+
+def _split_new_from_stored(
+    errors: tuple[Issue, ...],
+    topology: Topology,
+    former: Iterable[Issue],
+    before: Topology,
+    *,
+    only_removes: bool,
+) -> tuple[tuple[Issue, ...], tuple[Issue, ...]]:
+    """Divide the `errors` of `topology` into new ones, and those among the `former` issues of `before`."""
 
     def identity(issue: Issue, version: Topology) -> tuple[Path, str]:
         path = issue.path
-        if path[:1] == ("links",) and len(path) > 1:  # The index of a link can shift.
-            path = ("links", link_name(version.links[int(path[1])]), *path[2:])
+        if path[:1] == ("links",) and len(path) > 1:
+            # The index of a link can shift, so identify the link by its name.
+            _, index, *keys = path
+            path = ("links", link_name(version.links[int(index)]), *keys)
         # A removal can lessen an error, such as a sum that is too large, and so change its message.
-        return path, "" if only_removes else issue.message
+        message = "" if only_removes else issue.message
+        return path, message
 
     stored = {identity(issue, before) for issue in former if issue.severity == "error"}
     return (
@@ -349,6 +364,7 @@ def new_value_errors(
 
 
 def _tightened_issues(subject: Subject) -> Iterator[Issue]:
+    """Run the checks that reject values which older releases accepted."""
     return chain.from_iterable(check(subject) for check in all_checks().tightened)
 
 

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, DomainInterface, ObservedDomains, VifKey
@@ -48,7 +48,8 @@ def discover(
     for bridge in sorted(netlink.foreign_bridges - own_bridges):
         draft.add_linux_bridge(bridge)
     for domain in domains.domains:
-        key = domain.name if names[domain.name] == 1 and _is_valid_domain_name(domain.name) else domain.uuid
+        is_name_usable = names[domain.name] == 1 and _is_valid_domain_name(domain.name)
+        key = domain.name if is_name_usable else domain.uuid
         aliases = {domain.name, domain.uuid}
         nics = [
             nic for nic in domain.interfaces if not any(VifKey(alias, nic.mac) in taken for alias in aliases)
@@ -70,6 +71,15 @@ def discover(
 def _is_valid_domain_name(name: str) -> bool:
     """Return whether the name of a libvirt domain uses only characters that a topology file allows."""
     return name.isprintable() and name == name.strip() and "/" not in name
+
+
+class _NicLocation(NamedTuple):
+    """The network of an imported NIC, and the further keys that its interface gets."""
+
+    network: str
+    extra_keys: dict[str, Any]
+    linux_bridge: str | None = None
+    """The imported Linux bridge to which the NIC is attached, if there is one."""
 
 
 @dataclass
@@ -118,8 +128,8 @@ class _Draft:
         interfaces: dict[str, Any] = {}
         remarks = [domain.problem] if domain.problem else []
         for nic in nics:
-            network, bridge, extra_keys = self._locate_nic(nic)
-            is_multicast = int(nic.mac[:2], 16) & 1
+            network, extra_keys, bridge = self._locate_nic(nic)
+            is_multicast = int(nic.mac[:2], 16) & 1  # This is the lowest bit of the first byte.
             if is_multicast or nic.mac in interfaces or (network, nic.mac) in self.macs:
                 remarks.append(
                     f"NIC {nic.mac} was not imported, because its MAC address is a multicast address or "
@@ -138,21 +148,19 @@ class _Draft:
             "description": "; ".join(remarks),
         }
 
-    def _locate_nic(self, nic: DomainInterface) -> tuple[str, str, dict[str, Any]]:
-        """Find where a NIC is attached, and return (network, Linux bridge, extra interface settings).
-
-        The bridge is '' if the NIC is not on an imported Linux bridge.
-        """
+    def _locate_nic(self, nic: DomainInterface) -> _NicLocation:
+        """Find where a NIC is attached, and add a network for that place if there is none yet."""
         if nic.type not in TAP_INTERFACE_TYPES:
             extra_keys = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
-            return self._shared_network(BYPASS_NETWORK), "", extra_keys
+            return _NicLocation(self._shared_network(BYPASS_NETWORK), extra_keys)
+        # A foreign port is described by its bridge and its settings, as in 'br0 tag=10'.
         ovs_bridge, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
         # Find the bridge from the NIC's TAP device if it exists, and otherwise from the VM's XML.
         bridge = (
             self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._bridge_from_xml(nic)
         )
         if not ovs_bridge and bridge in self.nodes:
-            return self.network_of[bridge], bridge, {}
+            return _NicLocation(self.network_of[bridge], extra_keys={}, linux_bridge=bridge)
         current = ovs_bridge or bridge
         if current:
             text = (
@@ -163,8 +171,8 @@ class _Draft:
             network = self._shared_network(f"{current}-{tag[1]}" if tag else current)
             if tag:
                 self.vlans.setdefault(current, {})[network] = int(tag[1])
-            return network, "", {"description": text}
-        return self._shared_network(UNPLUGGED_NETWORK), "", {}
+            return _NicLocation(network, extra_keys={"description": text})
+        return _NicLocation(self._shared_network(UNPLUGGED_NETWORK), extra_keys={})
 
     def add_physical_lans(self) -> None:
         """Add a LAN node for each Open vSwitch bridge that has tagged NICs and exactly one trunk uplink."""

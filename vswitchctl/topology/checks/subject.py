@@ -26,6 +26,7 @@ from vswitchctl.model.topology import (
     Namespace,
     Network,
     Node,
+    PortGroup,
     Topology,
     Uplink,
     Vm,
@@ -132,6 +133,10 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
     return any(base_of(name) == interface and tag_of(name) for name in node.interfaces)
 
 
+def _is_single_address(text: str) -> bool:
+    return "/" not in text or ip_interface(text).network.num_addresses == 1
+
+
 @dataclass
 class Subject:
     """The topology that is being validated, with lookup tables that all checks share.
@@ -164,7 +169,7 @@ class Subject:
         declared_names: Collection[str] = getattr(self.topology, section)
         if name in declared_names or self.is_broken(section, name):
             return
-        singular = section[:-1]
+        singular = section[:-1]  # For example, 'networks' becomes 'network'.
         remedy = (
             self.suggestion(name, declared_names, f"the {section} are")
             or f"declare the missing {singular} in the '{section}' section of the topology file"
@@ -195,12 +200,15 @@ class Subject:
         """
         if self.changed_policy is None:
             return self.topology.acls
-        groups = {name for section, name in self.changed_policy if section == "groups"}
+        changed_groups = {name for section, name in self.changed_policy if section == "groups"}
+
+        def uses_changed_group(rules: Sequence[Rule]) -> bool:
+            return bool(changed_groups) and any(rule.peer.group in changed_groups for rule in rules)
+
         return {
             name: rules
             for name, rules in self.topology.acls.items()
-            if ("acls", name) in self.changed_policy
-            or (groups and any(rule.peer.group in groups for rule in rules))
+            if ("acls", name) in self.changed_policy or uses_changed_group(rules)
         }
 
     @cached_property
@@ -280,18 +288,18 @@ class Subject:
         Each value lists the endpoints and port groups that may use the address. Entries that allow a whole
         subnet are not indexed.
         """
-        users = [
-            (placed.end, placed.interface.network, placed.interface.allowed) for placed in self.interfaces
-        ]
-        for name, network in self.topology.networks.items():
-            users += [
-                (f"{name}/{group}", name, policy.allowed) for group, policy in network.portgroups.items()
-            ]
         users_by_address: dict[tuple[str, AnyAddress], list[str]] = defaultdict(list)
-        for user, name, pairs in users:
-            for text in [pair.ip for pair in pairs if pair.ip is not None]:
-                if "/" not in text or ip_interface(text).network.num_addresses == 1:
-                    users_by_address[name, ip_interface(text).ip].append(user)
+
+        def add_user(user: str, network: str, settings: Interface | PortGroup) -> None:
+            for pair in settings.allowed:
+                if pair.ip is not None and _is_single_address(pair.ip):
+                    users_by_address[network, ip_interface(pair.ip).ip].append(user)
+
+        for placed in self.interfaces:
+            add_user(placed.end, placed.interface.network, placed.interface)
+        for name, network in self.topology.networks.items():
+            for group_name, group in network.portgroups.items():
+                add_user(f"{name}/{group_name}", name, group)
         return users_by_address
 
     @cached_property
@@ -335,5 +343,7 @@ class Subject:
         name, interface = split_end(end)
         node = self.topology.nodes.get(name)
         if isinstance(node, EndpointNode):
-            return node if interface in node.interfaces or has_vlans(node, interface) else None
-        return node if node is not None and ":" not in end else None
+            has_interface = interface in node.interfaces or has_vlans(node, interface)
+            return node if has_interface else None
+        # Only endpoints have interfaces, so a reference such as 'br0:eth0' is malformed.
+        return None if ":" in end else node

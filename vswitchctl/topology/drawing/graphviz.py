@@ -124,7 +124,7 @@ def _quoted(text: str) -> str:
 
 def _tint(colour: str, share: float = 0.12) -> str:
     """Return a paler colour by mixing with white. A `share` of 0.12 means 12% colour and 88% white."""
-    channels = (int(colour[offset : offset + 2], 16) for offset in (1, 3, 5))
+    channels = (int(colour[offset : offset + 2], 16) for offset in (1, 3, 5))  # The format is '#RRGGBB'.
     return "#" + "".join(f"{round(255 + (channel - 255) * share):02X}" for channel in channels)
 
 
@@ -176,21 +176,31 @@ def _node_label(drawing: Drawing, name: str, node: Node) -> str:
     elif isinstance(node, LinuxBridge):
         lines.append(_in_small_font(f"Linux bridge, {node.network}"))
     elif isinstance(node, Uplink):
-        connection = "through the host" if node.through_host else " + ".join(node.interfaces)
-        lines.append(_in_small_font(f"uplink {connection}"))
-        lines += [_in_small_font(f"{network}: VLAN {vlan}") for network, vlan in node.trunk.items()]
-        lines += [_in_small_font(node.network)] if node.network else []
+        lines += _uplink_lines(node)
     elif isinstance(node, EndpointNode):
-        if isinstance(node, Vm):
-            lines.append(_in_small_font(f"VM {node.domain}"))
-        elif isinstance(node, Tun):
-            lines.append(_in_small_font(" ".join(("TUN", node.device, *node.ip))))
-        for interface_name, interface in node.interfaces.items():
-            first_address, *other_addresses = interface.ip or ("no address",)
-            mark = _format_status(drawing.of(interface_id(name, interface_name)))
-            lines.append(_in_small_font(f"{interface_name}  {first_address}") + mark)
-            lines += [_in_small_font(address) for address in other_addresses]
+        lines += _endpoint_lines(drawing, name, node)
     return "<BR/>".join(lines)
+
+
+def _uplink_lines(uplink: Uplink) -> Iterator[str]:
+    connection = "through the host" if uplink.through_host else " + ".join(uplink.interfaces)
+    yield _in_small_font(f"uplink {connection}")
+    for network, vlan in uplink.trunk.items():
+        yield _in_small_font(f"{network}: VLAN {vlan}")
+    if uplink.network:
+        yield _in_small_font(uplink.network)
+
+
+def _endpoint_lines(drawing: Drawing, name: str, node: Namespace | Vm) -> Iterator[str]:
+    if isinstance(node, Vm):
+        yield _in_small_font(f"VM {node.domain}")
+    elif isinstance(node, Tun):
+        yield _in_small_font(" ".join(("TUN", node.device, *node.ip)))
+    for interface_name, interface in node.interfaces.items():
+        first_address, *other_addresses = interface.ip or ("no address",)
+        status = _format_status(drawing.of(interface_id(name, interface_name)))
+        yield _in_small_font(f"{interface_name}  {first_address}") + status
+        yield from map(_in_small_font, other_addresses)
 
 
 def _in_small_font(text: str) -> str:
@@ -212,7 +222,8 @@ def _format_status(status: str) -> str:
 def _edge_statements(drawing: Drawing) -> Iterator[str]:
     """Yield a DOT edge statement for each link.
 
-    The statement names the switch before the endpoint, so that the endpoint is drawn below the switch.
+    The node that a statement names first is drawn higher. An endpoint is therefore named after its switch,
+    and an uplink before it.
     """
     switches = drawing.switches()
     loops = drawing.loop_links()
@@ -221,18 +232,19 @@ def _edge_statements(drawing: Drawing) -> Iterator[str]:
         if b in switches and a not in switches:
             a, b = b, a
         if a in switches and b in switches:
-            yield (
-                f"{_quoted(a)} -- {_quoted(b)} "
-                f"[{_trunk_link_attributes(drawing, link, link_name(link) in loops)}];"
-            )
+            yield _edge(a, b, _trunk_link_attributes(drawing, link, in_loop=link_name(link) in loops))
         elif isinstance(drawing.topology.nodes.get(b), Uplink):
-            yield f"{_quoted(b)} -- {_quoted(a)} [{_access_link_attributes(drawing, link, b)}];"
+            yield _edge(b, a, _access_link_attributes(drawing, link, node_name=b))
         else:
-            yield f"{_quoted(a)} -- {_quoted(b)} [{_access_link_attributes(drawing, link, b)}];"
+            yield _edge(a, b, _access_link_attributes(drawing, link, node_name=b))
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, Uplink) and node.lan in drawing.topology.nodes:
             line = _format_attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES)
-            yield f"{_quoted(node.lan)} -- {_quoted(name)} [{line}];"
+            yield _edge(node.lan, name, line)
+
+
+def _edge(upper_node: str, lower_node: str, attributes: str) -> str:
+    return f"{_quoted(upper_node)} -- {_quoted(lower_node)} [{attributes}];"
 
 
 def _trunk_link_attributes(drawing: Drawing, link: Link, in_loop: bool) -> str:

@@ -119,9 +119,14 @@ def _format_endpoint(drawing: Drawing, attached: Attached) -> Text:
         Section.LINKS.id(link_name(attached.link)),
     )
     statuses = {drawing.of(entity) for entity in entities}
-    # If no status is in WORST_FIRST, `max` prefers any other status to the empty one.
-    worst = next((status for status in WORST_FIRST if status in statuses), max(statuses))
-    return text.append_text(_format_status(worst))
+    return text.append_text(_format_status(_worst_status(statuses)))
+
+
+def _worst_status(statuses: set[str]) -> str:
+    for status in WORST_FIRST:
+        if status in statuses:
+            return status
+    return max(statuses)  # Any other status sorts after the empty one, and so is preferred.
 
 
 def _format_addresses(drawing: Drawing, attached: Attached) -> Text:
@@ -130,8 +135,9 @@ def _format_addresses(drawing: Drawing, attached: Attached) -> Text:
         return Text("uplink through the host")
     if isinstance(node, Uplink):
         tags = ", ".join(f"{network}: VLAN {vlan}" for network, vlan in node.trunk.items())
-        to = f" to {node.lan}" if node.lan in drawing.topology.nodes else ""
-        return Text(f"uplink {' + '.join(node.interfaces)}{to}" + (f" ({tags})" if tags else ""))
+        lan_text = f" to {node.lan}" if node.lan in drawing.topology.nodes else ""
+        tags_text = f" ({tags})" if tags else ""
+        return Text(f"uplink {' + '.join(node.interfaces)}{lan_text}{tags_text}")
     interface = drawing.topology.interface(f"{attached.node}:{attached.interface}")
     addresses = interface.ip if interface else ()
     return Text(" ".join(addresses) or "no address", style="" if addresses else "dim")
@@ -155,9 +161,12 @@ def _draw_trunk_table(drawing: Drawing) -> Table:
 def _describe_routers(drawing: Drawing) -> Iterator[Text]:
     for name, router in drawing.topology.routers.items():
         text = Text(f"router {name}", style=f"bold {drawing.tenant_colour(router.tenant)}")
-        nat = f"; NAT to {router.outside}" if router.outside else ""
         if any(node.network == router.outside for node in exit_uplinks(drawing.topology).values()):
             nat = "; NAT through the host"
+        elif router.outside:
+            nat = f"; NAT to {router.outside}"
+        else:
+            nat = ""
         mark = _format_status(drawing.of(Section.ROUTERS.id(name)))
         yield Text.assemble(text, mark, f"  {', '.join(router.networks)}{nat}")
 

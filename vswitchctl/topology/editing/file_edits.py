@@ -30,27 +30,44 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
             # behind. A form moves only one item, and a splice for each move would be slow.
             text = splice(text, data)
             has_moved = True
-        try:
-            # The result is not needed, because this call only checks the depth of the value.
-            mark(edit.value, Place(""), len(edit.path))
-        except ValueError:
-            raise _refusal(edit, f"the value is nested more than {MAX_DEPTH} levels deep") from None
-        match edit.path:
-            case (int(), *_):
-                raise _refusal(edit, "the path must begin with a key")
-            case ("nodes", node, *keys) if node in standalone and node not in (data.get("nodes") or ()):
-                if keys or edit.op == "remove":
-                    raise UserError(
-                        f"node '{node}' is not in the topology file",
-                        "change the node with 'vswitchctl node set', or add it to the file",
-                    )
-            case ("acls", name, *_) if name == HOST_PORT_ACL and name not in (data.get("acls") or ()):
-                # A short form implies this ACL. Write it out, so that the edit has something to change.
-                implied = plain(meaning_of(original)).get("acls", {}).get(name)
-                if implied:
-                    data = {**data, "acls": {**(data.get("acls") or {}), name: implied}}
-        data = _edited(data, _without_implied_tenant(edit, data), 0)
+        _check_depth(edit)
+        _check_path(edit, data, standalone)
+        data = _with_implied_acl(edit, data, original)
+        data = _edited(data, _without_implied_tenant(edit, data), depth=0)
     return splice(text, data)
+
+
+def _check_depth(edit: FileEdit) -> None:
+    try:
+        mark(edit.value, Place(""), depth=len(edit.path))  # This fails if the value is nested too deeply.
+    except ValueError:
+        raise _refusal(edit, f"the value is nested more than {MAX_DEPTH} levels deep") from None
+
+
+def _check_path(edit: FileEdit, data: dict[str, Any], standalone: Collection[str]) -> None:
+    """Refuse a path that begins with an index, and a change to a node that exists only outside the file."""
+    match edit.path:
+        case (int(), *_):
+            raise _refusal(edit, "the path must begin with a key")
+        case ("nodes", node, *keys) if node in standalone and node not in (data.get("nodes") or ()):
+            if keys or edit.op == "remove":
+                raise UserError(
+                    f"node '{node}' is not in the topology file",
+                    "change the node with 'vswitchctl node set', or add it to the file",
+                )
+
+
+def _with_implied_acl(edit: FileEdit, data: dict[str, Any], original: dict[str, Any]) -> dict[str, Any]:
+    """Write out the ACL that a host port implies if the edit concerns it, so that it can be changed."""
+    if edit.path[:2] != ("acls", HOST_PORT_ACL):
+        return data
+    written_acls = data.get("acls") or {}
+    if HOST_PORT_ACL in written_acls:
+        return data
+    implied_rules = plain(meaning_of(original)).get("acls", {}).get(HOST_PORT_ACL)
+    if not implied_rules:
+        return data
+    return {**data, "acls": {**written_acls, HOST_PORT_ACL: implied_rules}}
 
 
 def _without_implied_tenant(edit: FileEdit, data: dict[str, Any]) -> FileEdit:
@@ -123,6 +140,7 @@ def _new_value(value: Any, edit: FileEdit) -> Any:
 def _spelled_like(written: Any, value: Any) -> Any:
     """Return a new value with the order of keys and the short forms of the value that it replaces."""
     if isinstance(written, dict) and isinstance(value, dict):
+        # The union lists the written keys first, followed by the new ones.
         ordered_keys = [key for key in written | value if key in value]
         return {key: _spelled_like(written.get(key), value[key]) for key in ordered_keys}
     if isinstance(written, list) and isinstance(value, list):
@@ -135,7 +153,9 @@ def _spelled_like(written: Any, value: Any) -> Any:
         return _spelled_like(written, value[0])
     if isinstance(written, str) and isinstance(value, dict) and value.keys() == {"cidr"}:
         return value["cidr"]
-    return True if written is True and value == {} else value
+    if written is True and value == {}:  # For example, 'dhcp: true' is short for 'dhcp: {}'.
+        return True
+    return value
 
 
 def _is_optional_collection(path: Path) -> bool:

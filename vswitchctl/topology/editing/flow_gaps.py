@@ -33,23 +33,21 @@ def join_entries(
     """
     text = layout.text
     count = len(node.entries)
-    starts = [*(entry.start for entry in node.entries), node.end - 1]
-    ends = [node.inside, *(entry.end for entry in node.entries)]
-    gaps = [_read_gap(text[end:start]) for end, start in zip(ends, starts, strict=True)]
-    # The second entry shows the layout best, because the first may share a line with the bracket.
-    sample = starts[min(1, count - 1)]
-    is_multiline = count and layout.starts_line(sample)
-    usual_lead = "\n" + " " * layout.column(sample) if is_multiline else " "
-    # Each entry owns the remark after it and the lead before it. Both are removed here once written.
-    remarks = {index: gap.remark for index, gap in enumerate(gaps[1:])}
-    leads = {index: gap.lead for index, gap in enumerate(gaps) if index}
-    parts = [text[node.start : node.inside]]
+    # Gap number i precedes entry number i, and the last gap precedes the closing bracket.
+    gap_starts = [node.inside, *(entry.end for entry in node.entries)]
+    gap_ends = [*(entry.start for entry in node.entries), node.end - 1]
+    gaps = [_read_gap(text[start:end]) for start, end in zip(gap_starts, gap_ends, strict=True)]
+    opening_bracket = text[node.start : node.inside]
     closing_bracket = text[node.end - 1]
     if not count or not entries:
-        parts.append(", ".join(entry for _, entry in entries))
+        body = ", ".join(entry for _, entry in entries)
         comments = COMMENT.findall("\n".join(gap.text for gap in gaps))
-        return "".join(parts) + closing_bracket, comments
-    parts.append(gaps[0].text)
+        return opening_bracket + body + closing_bracket, comments
+    usual_lead = _usual_lead(layout, node)
+    # Each entry owns the remark after it and the lead before it. Both are removed here once written.
+    remarks = {index: gap.remark for index, gap in enumerate(gaps[1:])}
+    leads = {index: gap.lead for index, gap in enumerate(gaps[1:], start=1)}
+    parts = [opening_bracket, gaps[0].text]
     # The closing bracket counts as one more entry.
     for (index, entry), (next_index, _) in pairwise([*entries, (count, "")]):
         if index is not None and next_index == index + 1:
@@ -63,6 +61,15 @@ def join_entries(
         parts += (entry, comma, remark, lead)
     unused_gaps = [*remarks.values(), *leads.values()]
     return "".join(parts) + closing_bracket, COMMENT.findall("\n".join(unused_gaps))
+
+
+def _usual_lead(layout: Layout, node: Node) -> str:
+    """Return the whitespace that precedes a typical entry of a collection, which must not be empty."""
+    # The second entry shows the layout best, because the first may share a line with the bracket.
+    sample = node.entries[1] if len(node.entries) > 1 else node.entries[0]
+    if layout.starts_line(sample.start):
+        return "\n" + " " * layout.column(sample.start)
+    return " "
 
 
 def _read_gap(text: str) -> _Gap:

@@ -7,6 +7,7 @@ positions. No comment is deleted. If its value goes away, the comment stays on a
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Container
 from typing import Any, NamedTuple
 
 from vswitchctl.errors import UserError
@@ -16,6 +17,9 @@ from vswitchctl.topology.editing.matching import find_origins, fingerprint, unmo
 from vswitchctl.topology.editing.yaml_layout import MERGE_KEY, Entry, Layout, Node, inherited_keys
 from vswitchctl.topology.editing.yaml_style import BlockStyle, flow_text, has_records, json_text
 from vswitchctl.topology.formats.yaml_source import read_yaml
+
+_TOP = -1
+"""Stands for the position above the first entry of a block, where the index of an entry is expected."""
 
 
 class CannotSplice(UserError):
@@ -90,10 +94,16 @@ class _Splicer:
         if isinstance(wanted, list):
             origins = find_origins(node.value, wanted)
             return [_Wanted(origin, None, item) for origin, item in zip(origins, wanted, strict=True)]
+        return self._plan_mapping(node, wanted)
+
+    def _plan_mapping(self, node: Node, wanted: dict[str, Any]) -> list[_Wanted]:
+        """Return the entries of a mapping, without those that its merge key ('<<') already supplies."""
         indexes = {entry.key: index for index, entry in enumerate(node.entries)}
         merged = self._merged_value(node.entries[indexes[MERGE_KEY]].node) if MERGE_KEY in indexes else None
-        inherited = inherited_keys(merged if isinstance(merged, list) else [merged or {}])
-        if not inherited.keys() <= wanted.keys():  # A mapping can override an inherited key, but not drop it.
+        merged_mappings = merged if isinstance(merged, list) else [merged or {}]
+        inherited = inherited_keys(merged_mappings)
+        if not inherited.keys() <= wanted.keys():
+            # A mapping can override an inherited key, but not drop it. The merge key must therefore go.
             inherited = {}
         entries = [
             _Wanted(indexes.get(key), key, value)
@@ -101,6 +111,7 @@ class _Splicer:
             if key in indexes or key not in inherited or not _is_same(inherited[key], value)
         ]
         if inherited:
+            # Keep the merge key behind the entries that preceded it.
             index = indexes[MERGE_KEY]
             position = sum(entry.origin is not None and entry.origin < index for entry in entries)
             entries.insert(position, _Wanted(index, MERGE_KEY, merged))
@@ -160,23 +171,20 @@ class _Splicer:
         origins = [wanted.origin for wanted in plan]
         kept = set(origins)
         staying = unmoved(range(len(entries)), origins)
-        # Each entry that stays is followed by the new and the moved entries behind it. -1 is the top.
-        runs = defaultdict[int, list[_Wanted]](list)
-        leader = -1
-        for wanted in plan:
-            if wanted.origin is not None and wanted.origin in staying:
-                leader = wanted.origin
-            runs[leader].append(wanted)
-        lines = [self._write_block_entry(node, wanted, entries[0], indent) for wanted in runs[-1]]
+        runs = _group_into_runs(plan, staying)
+        lines = [self._write_block_entry(node, wanted, entries[0], indent) for wanted in runs[_TOP]]
         for index, entry in enumerate(entries):
             gap = self._text[entries[index - 1].end + 1 : entry.head] if index else ""
             orphaned_comments = [] if index in kept else self._layout.comments(entry.head, entry.end)
+            # A group is a series of entries without lines between them. If its last entry goes away, so do
+            # the empty lines before that entry.
             is_last_of_group = index + 1 == len(entries) or entries[index + 1].head > entry.end + 1
             if index in staying or orphaned_comments or gap.strip() or not is_last_of_group:
                 lines.append(gap)
             lines += (f"{indent}{comment}\n" for comment in orphaned_comments)
             lines += (self._write_block_entry(node, wanted, entry, indent) for wanted in runs[index])
         text = "".join(lines).removesuffix("\n")
+        # A block that begins behind a dash needs no indentation on its first line.
         return text.removeprefix(indent) if self._layout.column(node.start) else text
 
     def _write_block_entry(self, parent: Node, wanted: _Wanted, neighbour: Entry, indent: str) -> str:
@@ -185,6 +193,7 @@ class _Splicer:
         if origin is None:
             return "".join(f"{indent}{line}\n" for line in self._new_lines(parent, wanted, neighbour.node))
         entry = parent.entries[origin]
+        # Collect the comments that this entry displaces separately, because they go directly above it.
         enclosing_comments = self._displaced
         self._displaced = []
         body = self._adapt_entry(entry, value)
@@ -208,6 +217,17 @@ class _Splicer:
             return self._style.lines(wanted.key, wanted.value, empty_block)
         is_alike = isinstance(wanted.value, type(neighbour.value))
         return self._style.lines(wanted.key, wanted.value, neighbour if is_alike else None)
+
+
+def _group_into_runs(plan: list[_Wanted], staying: Container[int]) -> defaultdict[int, list[_Wanted]]:
+    """Map the index of each entry that stays to that entry, followed by the new and moved ones behind it."""
+    runs = defaultdict[int, list[_Wanted]](list)
+    leader = _TOP
+    for wanted in plan:
+        if wanted.origin is not None and wanted.origin in staying:
+            leader = wanted.origin
+        runs[leader].append(wanted)
+    return runs
 
 
 def _is_same(first: Any, second: Any) -> bool:

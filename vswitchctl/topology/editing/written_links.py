@@ -11,6 +11,8 @@ from vswitchctl.topology.editing.written_values import carry_over
 from vswitchctl.topology.short_forms.bridge_keys import KEY
 
 Data = dict[str, Any]
+_Identity = tuple[str, int]
+"""The name of a link, and its number among the parallel links of that name."""
 
 
 def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
@@ -21,31 +23,38 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     if Counter(map(fingerprint, old)) == Counter(map(fingerprint, new)):
         return written
     listed = as_list(written.get("links"))
-    remaining = dict(zip(_identities(new), new, strict=True))
+    unwritten = dict(zip(_identities(new), new, strict=True))
     old_identities = _identities(old)
+    # Keep each entry of the section `links` whose link still exists.
     entries = []
     for index, (entry, link, identity) in enumerate(zip(listed, old, old_identities, strict=False)):
-        if identity in remaining:
-            entries.append(carry_over(entry, link, remaining.pop(identity), ("links", index)))
+        if identity in unwritten:
+            entries.append(carry_over(entry, link, unwritten.pop(identity), ("links", index)))
     implied = dict(zip(old_identities[len(listed) :], old[len(listed) :], strict=True))
+    # The link of an endpoint may become a `bridge` key. Any other link needs an entry, unless it is implied.
     by_node = defaultdict[str, list[Data]](list)
-    for identity, link in remaining.items():
+    for identity, link in unwritten.items():
         node = _endpoint_of(link)
         if node:
             by_node[node].append(link)
         elif implied.get(identity) != link:
             entries.append(link)
     nodes = dict(written.get("nodes") or {})
-    former = set(map(fingerprint, implied.values()))
+    implied_fingerprints = set(map(fingerprint, implied.values()))
     for name, links in by_node.items():
-        if name in nodes and not former.issuperset(map(fingerprint, links)):
+        if name in nodes and not implied_fingerprints.issuperset(map(fingerprint, links)):
             nodes[name], long_links = _with_bridge_keys(nodes[name], links, prefers_keys=not listed)
             entries += long_links
+    return _with_sections(written, nodes, entries, had_links=bool(listed))
+
+
+def _with_sections(written: Data, nodes: Data, entries: list[Any], *, had_links: bool) -> Data:
+    """Return a copy of the file's data with these nodes, and with these entries under `links`."""
     result = {**written, "nodes": nodes} if nodes else dict(written)
     if entries:
         is_single = len(entries) == 1 and isinstance(written.get("links"), dict)
         result["links"] = entries[0] if is_single else entries
-    elif listed:
+    elif had_links:
         del result["links"]
     return result
 
@@ -58,7 +67,7 @@ def _endpoint_of(link: Data) -> str:
     return split_end(_interface_end(link)).node
 
 
-def _identities(links: list[Data]) -> list[tuple[str, int]]:
+def _identities(links: list[Data]) -> list[_Identity]:
     """Give each link a name, and a number that tells it from parallel links.
 
     An interface has only one link, which stays the same link if it leads to another bridge.
@@ -90,7 +99,7 @@ def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> t
             long_links.append(link)
     node = dict(node)
     if not has_interface_keys and len(set(bridges.values())) == 1:
-        node[KEY] = next(iter(bridges.values()))
+        node[KEY] = next(iter(bridges.values()))  # One key on the node serves all its interfaces.
         return node, long_links
     if not bridges:
         node.pop(KEY, None)

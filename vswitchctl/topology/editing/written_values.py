@@ -43,21 +43,23 @@ def _carry_keys(written: dict[str, Any], old: dict[str, Any], new: dict[str, Any
             result.pop(key, None)
         else:
             result[key] = value
-    if len(path) == 3 and path[2] == "interfaces":  # Their order decides which one has the default route.
+    is_interfaces_of_node = len(path) == 3 and path[2] == "interfaces"
+    if is_interfaces_of_node:  # Use their new order, which decides which one has the default route.
         return {key: result[key] for key in new if key in result}
     return result
 
 
 def _carry_items(written: list[Any], old: list[Any], new: list[Any], path: Path) -> list[Any]:
     implied = old[len(written) :]  # A short form appends its items, such as the route of `through_host`.
-    new = [item for item in new if item not in implied]
-    old = old[: len(written)]
+    new_items = [item for item in new if item not in implied]
+    old_items = old[: len(written)]
+    origins = find_origins(old_items, new_items)
     items = []
-    for position, (origin, item) in enumerate(zip(find_origins(old, new), new, strict=True)):
+    for position, (origin, item) in enumerate(zip(origins, new_items, strict=True)):
         if origin is None:
             items.append(_shorten(item, (*path, position)))
         else:
-            items.append(carry_over(written[origin], old[origin], item, (*path, position)))
+            items.append(carry_over(written[origin], old_items[origin], item, (*path, position)))
     return items
 
 

@@ -113,6 +113,7 @@ class Layout:
 
     def _scalar(self, event: yaml.ScalarEvent, start: int, end: int) -> Node:
         is_block = event.style in ("|", ">")
+        # A '#' inside a scalar starts no comment, except on the line of a block scalar's '|' or '>'.
         self._scan_comments(self._line_end(start) if is_block else start)
         self._scanned = end
         is_quoted_or_block = bool(event.style)
@@ -123,37 +124,47 @@ class Layout:
         return Node("scalar", value, start, start + len(self.text[start:end].rstrip()))
 
     def _collection(self, event: Any, events: Iterator[Any]) -> Node:
+        """Read a mapping or a list, from its start event up to and including its end event."""
         start = position = event.start_mark.index
         is_mapping = isinstance(event, yaml.MappingStartEvent)
+        is_flow = bool(event.flow_style)
         entries = []
         while not isinstance(child := next(events), yaml.CollectionEndEvent):
-            first = self._read(child, events)
             if is_mapping:
-                key = child.value if isinstance(child, yaml.ScalarEvent) else str(first.value)
-                node = self._read(next(events), events)
-                if node.start == node.end and event.flow_style:  # A key without a value.
-                    # The parser places the empty value at the next token. Move it behind its key.
-                    colon_length = 1 if self.text.startswith(":", first.end) else 0
-                    node.start = node.end = first.end + colon_length
-                entry = Entry(
-                    key, node, start=first.start, label_end=first.end, head=first.start, end=node.end
-                )
+                entry = self._read_pair(child, events, is_flow=is_flow)
             else:
-                dash = None if event.flow_style else _DASH.match(self.text, position)
-                label_start = dash.end() - 1 if dash else first.start
-                label_end = dash.end() if dash else first.start
-                entry = Entry(None, first, label_start, label_end, head=label_start, end=first.end)
-            if not event.flow_style:
+                entry = self._read_item(child, events, previous_end=position, is_flow=is_flow)
+            if not is_flow:
                 entry.head = self._find_head(entry.start)
                 entry.end = self._line_end(entry.end)
             entries.append(entry)
             position = entry.end
         value = _mapping(entries) if is_mapping else [entry.node.value for entry in entries]
-        if not event.flow_style:
-            return Node("block", value, entries[0].head, position, entries=entries)
+        if not is_flow:
+            return Node("block", value, start=entries[0].head, end=position, entries=entries)
+        # A flow mapping has no brackets if it is a single pair in a list, as in '[a: 1]'.
         bracket = _BRACKET.match(self.text, start)
         end = child.end_mark.index if bracket and child.end_mark else position
         return Node("flow", value, start, end, entries=entries, inside=bracket.end() if bracket else 0)
+
+    def _read_pair(self, key_event: Any, events: Iterator[Any], *, is_flow: bool) -> Entry:
+        key_node = self._read(key_event, events)
+        key = key_event.value if isinstance(key_event, yaml.ScalarEvent) else str(key_node.value)
+        node = self._read(next(events), events)
+        if is_flow and node.start == node.end:
+            # The key has no value. The parser places the empty value at the next token, so move it back.
+            colon_length = 1 if self.text.startswith(":", key_node.end) else 0
+            node.start = node.end = key_node.end + colon_length
+        return Entry(
+            key, node, start=key_node.start, label_end=key_node.end, head=key_node.start, end=node.end
+        )
+
+    def _read_item(self, event: Any, events: Iterator[Any], *, previous_end: int, is_flow: bool) -> Entry:
+        node = self._read(event, events)
+        dash = None if is_flow else _DASH.match(self.text, previous_end)
+        start = dash.end() - 1 if dash else node.start
+        label_end = dash.end() if dash else node.start
+        return Entry(key=None, node=node, start=start, label_end=label_end, head=start, end=node.end)
 
     def _find_head(self, position: int) -> int:
         """Return the start of the comment lines above an entry, or else the start of the entry's line."""

@@ -56,24 +56,29 @@ class BlockStyle:
         """
         label = "-" if key is None else f"{flow_text(key)}:"
         is_like_block = like is not None and like.kind == "block"
-        if not value or not isinstance(value, dict | list) or not (is_like_block or has_records(value)):
+        is_filled_collection = isinstance(value, dict | list) and bool(value)
+        needs_block = is_filled_collection and (is_like_block or has_records(value))
+        if not needs_block:
             return [f"{label} {flow_text(value)}"]
-        neighbour_entries = like.entries if like is not None else []
-        nested: list[str] = []
-        if isinstance(value, dict):
-            by_key = {entry.key: entry.node for entry in neighbour_entries}
-            for name, item in value.items():
-                nested += self.lines(name, item, by_key.get(name))
-        else:
-            neighbour_item = (
-                neighbour_entries[0].node if neighbour_entries and neighbour_entries[0].key is None else None
-            )
-            for item in value:
-                nested += self.lines(None, item, neighbour_item)
+        nested = self._entry_lines(value, like.entries if like is not None else [])
         if key is None:
             return [f"- {nested[0]}", *(f"  {line}" for line in nested[1:])]
         indent = self._key_indent if isinstance(value, dict) else self._dash_indent
         return [label, *(indent + line for line in nested)]
+
+    def _entry_lines(self, collection: Any, neighbour_entries: list[Entry]) -> list[str]:
+        """Format the entries of a collection. A key imitates the same key, and an item the first item."""
+        lines: list[str] = []
+        if isinstance(collection, dict):
+            by_key = {entry.key: entry.node for entry in neighbour_entries}
+            for key, value in collection.items():
+                lines += self.lines(key, value, by_key.get(key))
+            return lines
+        neighbour_is_list = bool(neighbour_entries) and neighbour_entries[0].key is None
+        first_item = neighbour_entries[0].node if neighbour_is_list else None
+        for item in collection:
+            lines += self.lines(None, item, first_item)
+        return lines
 
 
 def _nested_blocks(node: Node) -> Iterator[Entry]:

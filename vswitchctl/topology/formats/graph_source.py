@@ -119,7 +119,7 @@ def _store_if_valid(
 
     Drawing attributes, such as colours, are ignored. Unknown attributes are collected for an error message.
     """
-    section = str(path[0]) if len(path) > 1 else ""
+    section = str(path[0]) if len(path) > 1 else ""  # An attribute of the graph itself has no section.
     if key in DRAWING or is_program_attribute(key):
         return
     if is_topology_attribute(section, key):
@@ -165,6 +165,11 @@ def _convert_vertex(
     for key, value in attributes.items():
         if key != "name":
             _store_if_valid(node, key, value, attributes.places[key], source, (*path, key), unknown)
+    return _nest_inline_interface(node)
+
+
+def _nest_inline_interface(node: MarkedDict) -> MarkedDict:
+    """Move the interface keys of a namespace, such as `ip`, from the node itself into `interfaces`."""
     interface_keys = [key for key in INLINE_INTERFACE_KEYS if key in node]
     if node.get("kind") != "namespace" or "interfaces" in node or not interface_keys:
         return node
@@ -223,22 +228,7 @@ def _convert_edges(
         place = edge.attributes.place
         boxes = [end for end in (edge.source, edge.target) if end in graph.boxes]
         if boxes:
-            message = (
-                "an edge of the graph must end at a node, but this edge ends at the group box "
-                f"{shown(boxes[0])}"
-            )
-            source.error(
-                place.line,
-                ("links", number),
-                message,
-                add_import_hint(
-                    (
-                        "in the drawing, connect the edge to a single node, not to a box that contains a "
-                        "group of nodes"
-                    ),
-                    source.place,
-                ),
-            )
+            _report_edge_to_box(boxes[0], place, ("links", number), source)
             continue
         ends = names.get(edge.source, edge.source), names.get(edge.target, edge.target)
         link = _convert_edge(edge, ends, nodes, source, ("links", number), unknown)
@@ -250,6 +240,12 @@ def _convert_edges(
     for link in remove_duplicate_links([link for _, link in ordered], source):
         links.put(link, link.place)
     return links
+
+
+def _report_edge_to_box(box: str, place: Place, path: Path, source: Source) -> None:
+    message = f"an edge of the graph must end at a node, but this edge ends at the group box {shown(box)}"
+    remedy = "in the drawing, connect the edge to a single node, not to a box that contains a group of nodes"
+    source.error(place.line, path, message, add_import_hint(remedy, source.place))
 
 
 def _parse_integer(value: Any, otherwise: int) -> int:

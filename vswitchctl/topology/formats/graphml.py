@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from itertools import product
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, TextWithLine
 from vswitchctl.topology.formats.expansion import defaults_error
@@ -38,6 +38,14 @@ class _OpenElement:
     box: bool = False
 
 
+class _KeyReference(NamedTuple):
+    """The ID of a GraphML key, as a <key> element declares it or a <data> element uses it."""
+
+    applies_to: str
+    """The type of element that a <key> is for, such as 'node' or 'all'. It is 'data' for a <data> element."""
+    identifier: str
+
+
 class _Reader(XmlReader):
     """Builds a graph from GraphML elements (http://graphml.graphdrawing.org/specification.html)."""
 
@@ -49,13 +57,16 @@ class _Reader(XmlReader):
         self.parser.buffer_text = True
         self.parser.CharacterDataHandler = self._text
         self.keys: dict[str, str] = {}
+        """The name of the attribute that each key ID stands for."""
         self.booleans: set[str] = set()
-        self.defaults: dict[tuple[str, str], str] = {}
+        """The IDs of the keys whose type is boolean."""
+        self.defaults: dict[_KeyReference, str] = {}
         self.open: list[_OpenElement] = []
         self.closed: dict[str, list[MarkedDict]] = {}
+        """The attributes of all finished elements, by the type of the element."""
         self.graph: AttributedGraph | None = None
-        # The latest <key> as (element type that it applies to, ID), or the latest <data> as ('data', ID).
-        self.data_key: tuple[str, str] | None = None
+        self.data_key: _KeyReference | None = None
+        """The key of the latest <key> or <data> element."""
         self.text_start_line = 0
         self.text: list[str] = []
 
@@ -79,7 +90,7 @@ class _Reader(XmlReader):
             self.text = []
             self.text_start_line = self.place.line
             if element == "data":
-                self.data_key = ("data", xml.get("key", ""))
+                self.data_key = _KeyReference("data", xml.get("key", ""))
 
     def _start_key(self, xml: dict[str, str]) -> None:
         identifier = xml.get("id", "")
@@ -87,7 +98,7 @@ class _Reader(XmlReader):
             self.keys[identifier] = xml["attr.name"]
         if xml.get("attr.type") == "boolean":
             self.booleans.add(identifier)
-        self.data_key = (xml.get("for", "all"), identifier)
+        self.data_key = _KeyReference(xml.get("for", "all"), identifier)
 
     def _start_graph(self, xml: dict[str, str]) -> None:
         if self.graph is None:
@@ -118,7 +129,7 @@ class _Reader(XmlReader):
             self._close(self.open.pop())
 
     def _end_data(self) -> None:
-        identifier = self.data_key[1] if self.data_key else ""
+        identifier = self.data_key.identifier if self.data_key else ""
         key = self.keys.get(identifier)
         if key is None or not self.open:
             return
@@ -133,11 +144,9 @@ class _Reader(XmlReader):
         # An escaped line break, such as '&#10;', would make error messages point to the wrong line.
         lines_match = self.text_start_line + text.count("\n") == self.place.line
         value = self._value(identifier, text)
-        attributes.put(
-            key,
-            TextWithLine(value, self.text_start_line) if lines_match and isinstance(value, str) else value,
-            self.place,
-        )
+        if lines_match and isinstance(value, str):
+            value = TextWithLine(value, self.text_start_line)
+        attributes.put(key, value, self.place)
 
     def _value(self, identifier: str, text: str) -> str | bool:
         """Return an attribute value as a boolean if GraphML declares that type, or else as a string."""

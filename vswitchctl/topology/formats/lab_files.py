@@ -43,23 +43,34 @@ def detect_lab_program(data: Any) -> Program | None:
     lab = data.get("topology")
     if isinstance(lab, MarkedDict) and isinstance(lab.get("nodes"), MarkedDict):
         return "containerlab"
+    return "netlab" if _is_netlab_file(data) else None
+
+
+def _is_netlab_file(data: MarkedDict) -> bool:
+    """Check for netlab's syntax, which uses the keys `nodes`, `links` and `groups` as a topology does."""
     nodes = data.get("nodes")
     links = data.get("links")
-    settings = _section_values(nodes)
+    node_entries = _section_values(nodes)
     is_topology = (
-        not _TOPOLOGY_KEYS.isdisjoint(data) or _any_has_key(settings, "kind") or _any_has_key(links, "ends")
+        not _TOPOLOGY_KEYS.isdisjoint(data)
+        or _any_has_key(node_entries, "kind")
+        or _any_has_key(links, "ends")
     )
+    is_node_link_graph = _any_has_key(links, "source")
     has_lab_section = any(key in data for key in ("nodes", "links", "groups"))
-    if is_topology or _any_has_key(links, "source") or not has_lab_section:
-        return None
-    keys = {key.partition(".")[0] for key in data}
-    names = {str(name) for name in (nodes if isinstance(nodes, MarkedDict) else map(_name, settings))}
+    if is_topology or is_node_link_graph or not has_lab_section:
+        return False
+    # netlab allows dotted keys, such as 'defaults.device'.
+    has_netlab_key = any(key.partition(".")[0] in _NETLAB_KEYS for key in data)
+    if isinstance(nodes, MarkedDict):
+        names = {str(name) for name in nodes}
+    else:
+        names = {str(_name(node)) for node in node_entries}
     has_netlab_links = isinstance(links, MarkedDict) or any(
         _is_netlab_link(link, names) for link in _section_values(links)
     )
-    has_bare_node_names = any(isinstance(node, str) for node in settings)
-    is_netlab = keys & _NETLAB_KEYS or has_netlab_links or has_bare_node_names
-    return "netlab" if is_netlab else None
+    has_bare_node_names = any(isinstance(node, str) for node in node_entries)
+    return has_netlab_key or has_netlab_links or has_bare_node_names
 
 
 def _section_values(section: Any) -> list[Any]:

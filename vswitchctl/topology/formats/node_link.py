@@ -32,14 +32,7 @@ def node_link_data(source: Source) -> None:
         message = "the value of the key 'graph' must be a mapping of attributes"
         source.error(data.places["graph"].line, ("graph",), message, 'write "graph": {"name": "my-network"}')
         attributes = MarkedDict(data.place)
-    for key in data:
-        if key not in _NODE_LINK_KEYS:
-            remedy = suggest_name(key, _NODE_LINK_KEYS, "the valid keys are")
-            if key in SECTIONS:
-                remedy = f'move the key into the "graph" object, as in {{"graph": {{"{key}": ...}}}}'
-            source.error(
-                data.places[key].line, (key,), f"unknown key {shown(key)} in a node-link graph", remedy
-            )
+    _report_unknown_keys(data, source)
     nodes = data["nodes"]
     if nodes and all(isinstance(node, MarkedDict) and "id" not in node for node in nodes):
         message = "the graph is not a vswitchctl topology, because no node has an 'id'"
@@ -58,9 +51,24 @@ def node_link_data(source: Source) -> None:
     source.data = topology_data(graph, source)
 
 
+def _report_unknown_keys(data: MarkedDict, source: Source) -> None:
+    for key in data:
+        if key in _NODE_LINK_KEYS:
+            continue
+        if key in SECTIONS:
+            remedy = f'move the key into the "graph" object, as in {{"graph": {{"{key}": ...}}}}'
+        else:
+            remedy = suggest_name(key, _NODE_LINK_KEYS, "the valid keys are")
+        source.error(data.places[key].line, (key,), f"unknown key {shown(key)} in a node-link graph", remedy)
+
+
+def _is_id(value: Any) -> bool:
+    return isinstance(value, str | int) and not isinstance(value, bool)
+
+
 def _add_vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path, place: Place) -> None:
     name = vertex.get("id") if isinstance(vertex, MarkedDict) else None
-    if isinstance(name, bool) or not isinstance(name, str | int):
+    if not _is_id(name):
         source.error(
             place.line,
             path,
@@ -80,11 +88,10 @@ def _add_vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path,
 
 
 def _add_edge(graph: AttributedGraph, edge: Any, source: Source, path: Path, place: Place) -> None:
-    ends = [edge.get(key) if isinstance(edge, MarkedDict) else None for key in ("source", "target")]
-    if any(isinstance(end, bool) or not isinstance(end, str | int) for end in ends):
+    if not (isinstance(edge, MarkedDict) and _is_id(edge.get("source")) and _is_id(edge.get("target"))):
         remedy = 'write each edge in the form {"source": "web1", "target": "br-a"}'
         source.error(place.line, path, "an edge must have both a 'source' and a 'target'", remedy)
         return
-    graph.edges.append(
-        Edge(str(ends[0]), str(ends[1]), edge.without("source").without("target").without("key"))
-    )
+    # networkx adds 'key' to tell parallel edges apart.
+    attributes = edge.without("source").without("target").without("key")
+    graph.edges.append(Edge(str(edge["source"]), str(edge["target"]), attributes))

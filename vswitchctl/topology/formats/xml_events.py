@@ -26,7 +26,7 @@ class XmlReader:
         # Override the XML file's declared encoding, because the text is always passed to expat as UTF-8.
         self.parser = expat.ParserCreate("utf-8", namespace_separator=" ")
         self.parser.StartElementHandler = self._start
-        self.parser.EndElementHandler = lambda name: self.end(name.rpartition(" ")[2])
+        self.parser.EndElementHandler = lambda name: self.end(_without_namespace(name))
         self.parser.StartDoctypeDeclHandler = self._reject_doctype
         self.elements = 0
 
@@ -72,4 +72,9 @@ class XmlReader:
                 f"the document has more than {MAX_NODES:,} XML elements, which is the limit",
                 f"split the document into several smaller {self.whole}, each in its own file",
             )
-        self.start(name.rpartition(" ")[2], xml)
+        self.start(_without_namespace(name), xml)
+
+
+def _without_namespace(name: str) -> str:
+    """Return the local part of an element's name, which expat gives as 'NAMESPACE-URI NAME' or as 'NAME'."""
+    return name.rpartition(" ")[2]

@@ -70,7 +70,9 @@ def describe_ambiguity(text: str) -> tuple[str, str] | None:
     None if all YAML parsers agree on the value.
     """
     pattern = next((pattern for pattern, _ in _AMBIGUOUS_PATTERNS if pattern.fullmatch(text)), None)
-    if pattern is None or (pattern is _BASE60 and text.startswith("0")) or text.strip("+-") == "0":
+    if pattern is None or text.strip("+-") == "0":
+        return None
+    if pattern is _BASE60 and text.startswith("0"):  # An integer in base 60 has no leading zero.
         return None
     subject = "this MAC address" if _MAC.fullmatch(text) else shown(text)
     message = dict(_AMBIGUOUS_PATTERNS)[pattern].format(subject)
@@ -92,7 +94,8 @@ def _to_plain_digits(text: str) -> str:
     Return '' if the text is not an integer of at most 15 digits.
     """
     try:
-        number = float(text.replace("_", "")) if not text.startswith(("0b", "+0b", "-0b")) else int(text, 2)
+        is_binary = text.startswith(("0b", "+0b", "-0b"))
+        number = int(text, 2) if is_binary else float(text.replace("_", ""))
     except ValueError:
         return ""
     return str(int(number)) if abs(number) < 10**15 and number == int(number) else ""
@@ -126,6 +129,8 @@ class _Frame:
 
 @dataclass(frozen=True, slots=True)
 class _Anchored:
+    """The value of an anchor, with the amounts that each alias to it adds to the document (see `_Frame`)."""
+
     value: Any
     size: int
     height: int
@@ -139,6 +144,7 @@ class _Composer:
         self.source = source
         self.max_repeated_values = MAX_REPEATED_VALUES + characters
         self.repeated_values = 0
+        # The line and the path of the first alias that exceeds `max_repeated_values`.
         self.first_excess: tuple[int, Path] | None = None
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
@@ -215,9 +221,9 @@ class _Composer:
                 f"the document is nested more than {MAX_DEPTH} levels deep",
                 "reduce the nesting, because a topology needs at most 7 levels",
             )
-        mapping = isinstance(event, yaml.MappingStartEvent)
-        self._check_tag(event.tag, ("map",) if mapping else ("seq",))
-        container = MarkedDict(self.place) if mapping else MarkedList(self.place)
+        is_mapping = isinstance(event, yaml.MappingStartEvent)
+        self._check_tag(event.tag, ("map",) if is_mapping else ("seq",))
+        container = MarkedDict(self.place) if is_mapping else MarkedList(self.place)
         if event.anchor:
             self.open_anchors.add(event.anchor)
             self.anchor_depth += 1
@@ -253,6 +259,11 @@ class _Composer:
                 f"with its YAML aliases expanded, the document is nested more than {MAX_DEPTH} levels deep",
                 "reduce the nesting, because a topology needs at most 7 levels",
             )
+        self._count_repetition(anchored)
+        self._add_value(anchored.value, anchored.size, anchored.height, self.place)
+
+    def _count_repetition(self, anchored: _Anchored) -> None:
+        """Count the values and the bytes that an alias repeats towards the limits of the document."""
         self._count_values(anchored.size)
         self.repeated_values += anchored.size
         if self.repeated_values > self.max_repeated_values and self.first_excess is None:
@@ -267,7 +278,6 @@ class _Composer:
                 ),
                 "use fewer YAML aliases ('*name'), or shorten the strings that the aliases refer to",
             )
-        self._add_value(anchored.value, anchored.size, anchored.height, self.place)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
         self._count_values(1)
@@ -302,7 +312,8 @@ class _Composer:
         """Convert a YAML scalar to a string, an int, a float, a boolean or None."""
         text: str = event.value
         if event.tag is None:
-            if not event.implicit[0] or (text[:1].isalpha() and text.casefold() not in _RESERVED_WORDS):
+            is_quoted = not event.implicit[0]
+            if is_quoted or (text[:1].isalpha() and text.casefold() not in _RESERVED_WORDS):
                 return text  # A quoted value or an ordinary word is always a string.
         else:
             self._check_tag(event.tag, ("str", "int", "float", "null"))
@@ -368,7 +379,9 @@ class _Composer:
             places = container.places[key], key_place
             self.source.twice(f"key {shown(key)}", places, (*frame.path, key))
         else:
-            container.put(key, value, place if not isinstance(value, MarkedDict | MarkedList) else key_place)
+            # A collection may begin on a later line, so its errors point to the line of its key.
+            is_collection = isinstance(value, MarkedDict | MarkedList)
+            container.put(key, value, key_place if is_collection else place)
         frame.key = _NO_KEY
 
     def _merge(self, container: MarkedDict, frame: _Frame) -> None:

@@ -90,10 +90,17 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
     uplink_places = _find_uplink_places(topology) if tunnels is not None and topology.routers else {}
 
     def largest_packet(name: str, place: str) -> int:
+        """Return the size of the largest packet that a network can send at a place, or 0 if it is absent."""
         if tunnels is not None and place not in tunnels.hosts[name]:
             return 0
         mtu = topology.networks[name].mtu if place in uplink_places.get(name, ()) else path_mtus[name]
         return min(mtu, MAX_CHECKED_PACKET_LENGTH)
+
+    def deliverable_mtu(name: str, place: str) -> int:
+        """Return the size of the largest packet that can be routed from a place into a network."""
+        if tunnels is not None and not tunnels.hosts[name] <= {place}:
+            return min(path_mtus[name], tunnels.mtu)  # Some destinations lie behind a tunnel.
+        return path_mtus[name]
 
     def limits_at(place: str) -> Mapping[str, int]:
         limits = {}
@@ -102,8 +109,7 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
             # Two are enough to find the largest packet from any network other than a given one.
             largest = nlargest(2, ((largest_packet(name, place), name) for name in names))
             for name in names:
-                needs_tunnel = tunnels is not None and not tunnels.hosts[name] <= {place}
-                mtu = min(path_mtus[name], tunnels.mtu) if tunnels and needs_tunnel else path_mtus[name]
+                mtu = deliverable_mtu(name, place)
                 if any(mtu < size for size, source in largest if source != name):
                     limits[name] = mtu
         return limits
@@ -199,13 +205,11 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
         for bridge in tunnel_bridges
         if bridge in places
     )
-    return _Tunnels(
-        tunnel_mtu,
-        {
-            network: frozenset(places.get(switch, HOME) for switch in attached.get(network, {}).values())
-            for network in topology.networks
-        },
-    )
+    hosts = {
+        network: frozenset(places.get(switch, HOME) for switch in attached.get(network, {}).values())
+        for network in topology.networks
+    }
+    return _Tunnels(tunnel_mtu, hosts)
 
 
 def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
@@ -226,7 +230,9 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
         hosts = tunnels.hosts[name]
         if len(hosts) == 1 and all(mtu > _find_underlay_host(topology, host).mtu for host in hosts):
             return False  # This is the exception for local traffic in the module's docstring.
-        return len(router_hosts[routers[name]] if name in routers else hosts) > 1
+        if name in routers:
+            return len(router_hosts[routers[name]]) > 1
+        return len(hosts) > 1
 
     return {
         name: min(mtu, tunnels.mtu) if crosses_tunnels(name, mtu) else mtu for name, mtu in declared.items()
@@ -245,4 +251,5 @@ def _find_underlay_host(topology: Topology, place: str) -> Host:
 def _compute_tunnel_mtu(topology: Topology, place: str, is_encrypted: bool) -> int:
     """Return the MTU inside a host's tunnels, which is the underlay MTU minus the tunnel overhead."""
     host = _find_underlay_host(topology, place)
-    return host.mtu - tunnel_overhead(ip_interface(host.address).version if host.address else 4, is_encrypted)
+    underlay_version = ip_interface(host.address).version if host.address else 4
+    return host.mtu - tunnel_overhead(underlay_version, is_encrypted)

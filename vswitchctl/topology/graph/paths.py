@@ -222,6 +222,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     switches = sorted(switch_nodes)
     trunks = []
     bridges = {name for name, node in switch_nodes.items() if is_managed_bridge(node)}
+    # The network of each switch that carries only one, such as a Linux bridge.
     single_networks = {
         name: carried for name, node in switch_nodes.items() if (carried := only_network(node))
     }
@@ -243,16 +244,11 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
                 for network in networks:
                     attached.setdefault(network, {})[end] = peer
                 if peer in bridges:
-                    for network in (single_networks[end],) if end in single_networks else networks:
+                    # Traffic enters a bridge from an endpoint, an uplink or a Linux bridge.
+                    entering_networks = (single_networks[end],) if end in single_networks else networks
+                    for network in entering_networks:
                         entries[network].add(peer)
-    router_entries = {
-        name: frozenset(chain.from_iterable(entries.get(network, ()) for network in networks_of(router)))
-        for name, router in topology.routers.items()
-    }
-    for network, names in group_routers_by_outside_network(topology).items():
-        router_entries[outer_router(network)] = frozenset(
-            chain.from_iterable(router_entries[name] for name in names)
-        )
+    router_entries = _find_router_entries(topology, entries)
     overlays = {name for name in switches if type(nodes[name]) is Overlay}
     switch_links = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
     floating = frozenset(find_virtual_ip_ranges(topology))
@@ -270,6 +266,22 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
         overlays=frozenset(overlays),
         linux_bridges=tuple(single_networks.items()),
     )
+
+
+def _find_router_entries(
+    topology: Topology, network_entries: Mapping[str, Collection[str]]
+) -> dict[str, frozenset[str]]:
+    """Map each router to the bridges at which the traffic of its networks enters."""
+    router_entries = {}
+    for name, router in topology.routers.items():
+        bridges = (network_entries.get(network, ()) for network in networks_of(router))
+        router_entries[name] = frozenset(chain.from_iterable(bridges))
+    # The pseudo-router of an outside network has the bridges of all NAT routers that use the network.
+    for network, nat_routers in group_routers_by_outside_network(topology).items():
+        router_entries[outer_router(network)] = frozenset(
+            chain.from_iterable(router_entries[name] for name in nat_routers)
+        )
+    return router_entries
 
 
 def _networks(topology: Topology, end: str) -> Collection[str]:
@@ -309,6 +321,7 @@ class NetworkShape(NamedTuple):
 
 def network_shape(links: LinkIndex, network: str, further: Collection[str] = ()) -> NetworkShape:
     """Collect the inputs for `compute_paths`. The switches in `further` always receive broadcasts."""
+    # The Linux bridges of other networks cannot carry this one.
     foreign = {name for name, carried in links.linux_bridges if carried != network}
     destinations = frozenset(links.attached.get(network, {}).values())
     entries = links.entries.get(links.routers.get(network, ""), frozenset())
@@ -379,9 +392,11 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
     if entries:
         receivers |= find_linux_bridge_neighbors(forest)
     tree = prune(forest, receivers)
-    paths = tree if has_transit_linux_bridges(tree, graph) else unicast_graph(graph, tree, forest)
+    # Unicasts must follow the tree if it crosses Linux bridges (see the module's docstring).
+    unicast_links = tree if has_transit_linux_bridges(tree, graph) else unicast_graph(graph, tree, forest)
     destinations = sorted({*shape.destinations, *lans, *find_linux_bridges(graph, tree)})
-    hops = next_hops(paths, {*tree, *entries}, destinations)
+    hops = next_hops(unicast_links, {*tree, *entries}, destinations)
+    # An edge to a LAN stands for an uplink, so it does not count as a link between switches.
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
     carried = flooded | {
         pair(switch, next_hop)
@@ -439,11 +454,15 @@ def _resolve_next_hops(
     An overlay is replaced with the bridge at the far end of the tunnel. A LAN is replaced with the uplink to
     that LAN.
     """
-    return {
-        (switch, destination): hops[hop, destination] if hop in meshes else uplinks.get((switch, hop), hop)
-        for (switch, destination), hop in hops.items()
-        if switch not in meshes and not is_lan(switch)
-    }
+    resolved = {}
+    for (switch, destination), hop in hops.items():
+        if switch in meshes or is_lan(switch):
+            continue
+        if hop in meshes:
+            resolved[switch, destination] = hops[hop, destination]
+        else:
+            resolved[switch, destination] = uplinks.get((switch, hop), hop)
+    return resolved
 
 
 def joins_by_linux_bridges(topology: Topology, network: str, links: LinkIndex) -> bool:

@@ -87,15 +87,17 @@ def read_again(
         edited = None if last.document.findings else _reload_edited_entries(text, last)
         if edited is not None:
             return edited
+    # `load_yaml` asks for the standalone nodes only if the file has errors when it is taken alone.
     is_complete = True
 
     def find_standalone(topology: Topology) -> Iterable[str]:
         nonlocal is_complete
-        is_complete = False  # The file has errors if it is taken alone.
+        is_complete = False
         return standalone(topology)
 
     document = load_yaml(text, name, find_standalone)
     if document.topology is not None and is_complete and not document.findings:
+        # Record that this layout is valid, so that later checks can skip its unchanged parts.
         check_changed_layout.accept(with_chosen_addresses(document.topology))
     return document
 
@@ -115,7 +117,8 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
         return None
     section, head, end = span
     new_end = len(text) - (len(old_text) - end)
-    if new_end < len(text) and text[new_end - 1] != "\n":
+    joins_next_line = new_end < len(text) and text[new_end - 1] != "\n"
+    if joins_next_line:
         return None
     old_entries = _parse_entries(old_text[head:end], section, last.name)
     new_entries = _parse_entries(text[head:new_end], section, last.name)
@@ -125,8 +128,10 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
     entries = _replace_entries(loaded_entries, old_entries.values, new_entries.values)
     changed = topology.model_copy(update={section: entries})
     expected_count = len(loaded_entries) - len(old_entries.values) + len(new_entries.values)
-    if len(entries) != expected_count or validate_submitted(changed):
+    has_duplicate_name = len(entries) != expected_count
+    if has_duplicate_name or validate_submitted(changed):
         return None
+    # The parsed fragment has one extra line at its top, which names the section.
     line_offset = old_text.count("\n", 0, head) - 1
     last_edited_line = line_offset + 1 + old_text.count("\n", head, end)
     added_lines = text.count("\n") - old_text.count("\n")
@@ -154,15 +159,19 @@ def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
         return None
     key_pattern = re.compile(rf"^{header['indent']}[^\s#-]", re.MULTILINE)
     next_section = _TOP_LEVEL_KEY.search(text, header.end("head"))
-    last = len(text) if next_section is None else next_section.start()
-    first: int | None = None
-    for entry_key in key_pattern.finditer(text, header.end("head"), last):
-        if entry_key.start() >= end and first is not None:
-            last = entry_key.start()
+    section_end = len(text) if next_section is None else next_section.start()
+    # The span runs from the last key before the edit to the first key behind it.
+    span_start: int | None = None
+    span_end = section_end
+    for entry_key in key_pattern.finditer(text, header.end("head"), section_end):
+        if entry_key.start() >= end and span_start is not None:
+            span_end = entry_key.start()
             break
         if entry_key.end() <= start:
-            first = entry_key.start()
-    return None if first is None or end > last else _Span(section, first, last)
+            span_start = entry_key.start()
+    if span_start is None or end > span_end:
+        return None
+    return _Span(section, span_start, span_end)
 
 
 def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
@@ -175,7 +184,7 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
     source = read_yaml(f"{section}:\n{text}", file)
     if source.findings or not isinstance(source.data, MarkedDict) or list(source.data) != [section]:
         return None
-    source.data.put("name", "section", source.place)
+    source.data.put("name", "section", source.place)  # A topology needs a name to be valid.
     shape = check_shape(source.data, source.place)
     if shape.topology is None or shape.findings or empty_selection_warnings(source.data, source.place):
         return None

@@ -6,6 +6,7 @@ This module also contains the limits and checks that all file readers share.
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
@@ -139,7 +140,8 @@ def mark(value: Any, place: Place, depth: int = 0) -> Any:
         return marked
     if isinstance(value, list | tuple | set | frozenset):
         items = MarkedList(place)
-        for item in sorted(value, key=repr) if isinstance(value, set | frozenset) else value:
+        ordered = sorted(value, key=repr) if isinstance(value, set | frozenset) else value
+        for item in ordered:
             items.put(mark(item, place, depth + 1), place)
         return items
     return str(value) if isinstance(value, IP_OBJECTS) else value
@@ -206,7 +208,7 @@ def shown(value: object, *, quoted: bool = True) -> str:
 
 def decode(raw: bytes, source: Source) -> str:
     """Decode a file as UTF-8. On failure, add an error with the line to `source` and raise Unreadable."""
-    if raw.startswith((b"\xff\xfe", b"\xfe\xff")):
+    if raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         source.error(1, (), "the file is encoded in UTF-16", "save the file as UTF-8")
         raise Unreadable
     if len(raw) > MAX_BYTES:
@@ -280,6 +282,7 @@ def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Plac
     keys.
     """
     entity = entity_of(topology, path)
+    # Rules, routes and assertions have their own lines, under IDs that count from 1, such as 'acls/web/3'.
     match path:
         case ("acls", str(), int(index), *_) | ("routers", str(), "routes", int(index), *_):
             source = sources.get(f"{entity}/{index + 1}", "")

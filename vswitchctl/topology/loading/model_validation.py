@@ -120,11 +120,8 @@ def _without_nulls(data: MarkedDict) -> MarkedDict:
     return clean
 
 
-def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
-    """Return an error for each boolean whose key does not accept booleans.
-
-    This separate check is needed because pydantic accepts true as the number 1.
-    """
+def _collect_misplaced_booleans(data: MarkedDict) -> dict[Path, bool]:
+    """Return the path and the value of each boolean whose key does not accept booleans."""
     misplaced: dict[Path, bool] = {}
     pending: list[tuple[Path, Any]] = [((), data)]
     while pending and len(misplaced) < MAX_FINDINGS:
@@ -137,6 +134,15 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
             ]
         elif isinstance(value, bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
             misplaced[path] = value
+    return misplaced
+
+
+def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
+    """Return an error for each boolean whose key does not accept booleans.
+
+    This separate check is needed because pydantic accepts true as the number 1.
+    """
+    misplaced = _collect_misplaced_booleans(data)
     remedies = _suggest_boolean_fixes(data, misplaced) if misplaced else {}
     findings = []
     for path, value in misplaced.items():
@@ -288,21 +294,26 @@ def _remove_malformed_parts(
     for error in details:
         path = _document_path(error, data)
         if error["type"] == "extra_forbidden":
+            # The key is unknown. If it is a misspelled section, all entries of that section are missing.
             misspelt = nearest(str(path[0]), NAMED_SECTIONS) if len(path) == 1 else None
             if misspelt:
                 broken.add(f"{misspelt}/*")
             removed_paths.add(path)
         elif len(path) > 1 and path[0] in NAMED_SECTIONS:
-            broken.add(f"{path[0]}/{path[1]}")
-            removed_paths.add(path[:2])
+            section, name = path[:2]
+            broken.add(f"{section}/{name}")
+            removed_paths.add((section, name))
         elif len(path) > 1 and isinstance(path[1], int):
-            broken.add(f"{path[0]}/{links[path[1]]}")
-            removed_paths.add(path[:2])
+            # A link is malformed. Earlier passes may have shifted it, so name it by its index in the file.
+            section, index = path[0], path[1]
+            broken.add(f"{section}/{links[index]}")
+            removed_paths.add((section, index))
         elif path and path[0] != "name":
-            broken.add(f"{path[0]}/*")
-            removed_paths.add(path[:1])
+            section = path[0]
+            broken.add(f"{section}/*")
+            removed_paths.add((section,))
         else:
-            removed_paths.add(("name",))
+            removed_paths.add(("name",))  # A placeholder replaces the name below.
     remaining_data: MarkedDict = _remove_paths(data, removed_paths)
     if "name" not in remaining_data:
         remaining_data.put("name", _PLACEHOLDER, data.place)

@@ -26,6 +26,7 @@ class SourceLocator:
         self._expansion = expansion
         self._file = file
         self._links = shape.links
+        """The index that each link of the topology has in the expanded document."""
         self._topology = shape.topology
         nodes = expansion.data.get("nodes") or {}
         self._uplinks = _find_generated_uplinks(shape.topology, nodes) if shape.topology else {}
@@ -45,6 +46,7 @@ class SourceLocator:
             long_form = self._in_long_form(issue.path)
             path = self._expansion.written_path(long_form)
             position = place_of(self._expansion.data, long_form, self._file)
+            # Such a path has the form ('nodes', NAME, 'hosts', ...).
             comes_from_hosts_list = path != long_form and path[2:3] == ("hosts",)
             if comes_from_hosts_list:
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
@@ -79,12 +81,15 @@ class SourceLocator:
 
         A generated VLAN link leads to its interface, and a generated uplink leads to its link.
         """
-        if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
-            if path[1] >= len(self._links) and self._topology is not None:
-                return _vlan_interface(self._topology.links[path[1]])
-            return (path[0], self._links[path[1]], *path[2:])
-        if len(path) > 1 and path[0] == "nodes" and path[1] in self._uplinks:
-            return ("links", self._links[self._uplinks[str(path[1])]])
+        match path:
+            case ("links", int(index), *keys):
+                # The generated VLAN links follow the links of the file.
+                if index >= len(self._links) and self._topology is not None:
+                    return _vlan_interface(self._topology.links[index])
+                return ("links", self._links[index], *keys)
+            case ("nodes", str(name), *_) if name in self._uplinks:
+                link_index = self._uplinks[name]
+                return ("links", self._links[link_index])
         return path
 
 

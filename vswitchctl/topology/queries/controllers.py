@@ -19,9 +19,12 @@ def controlled_bridges(topology: Topology) -> dict[str, Bridge]:
 def controlled_ends(topology: Topology) -> Mapping[str, str]:
     """Map each interface that is linked to a bridge with a controller to the name of the bridge."""
     bridges = controlled_bridges(topology)
+    if not bridges:
+        return {}
     ends = {}
-    for link in topology.links if bridges else ():
+    for link in topology.links:
         for end, peer in link.ways:
+            # An end that is not the name of a node is an interface, such as 'web1:eth0'.
             if peer in bridges and end not in topology.nodes:
                 ends[end] = peer
     return ends

@@ -120,10 +120,12 @@ def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Itera
             if node not in moves_by_node:
                 continue
             host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
+            # The host that reported the latest migration is the one that the node left.
             _, source_host = max((move.number, move.host) for move in moves_by_node[node])
-            former_bridge = None if source_host in (host, CLUSTER) else replacement_for(switch, source_host)
-            if former_bridge is not None:
-                former.add((end, former_bridge))
+            if source_host not in (host, CLUSTER):
+                former_bridge = replacement_for(switch, source_host)
+                if former_bridge is not None:
+                    former.add((end, former_bridge))
             bridge = None if host == places.get(node) else replacement_for(switch, host)
             if bridge is not None:
                 moved = link.model_copy(update={"ends": (end, bridge)})
@@ -132,7 +134,9 @@ def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Itera
                 endpoint = topology.nodes[node]
                 if may_move(endpoint) and endpoint.host is not None:
                     moved_nodes[node] = endpoint.model_copy(update={"host": host})
-    for number, link in zip(moved_links, reuse("links", tuple(moved_links.values())), strict=True):
+    # Reuse equal objects from the previous layout, so that the caches which depend on them stay valid.
+    reused_links = reuse("links", tuple(moved_links.values()))
+    for number, link in zip(moved_links, reused_links, strict=True):
         links[number] = link
     nodes = {**topology.nodes, **reuse("nodes", moved_nodes)} if moved_nodes else topology.nodes
     all_moves = tuple(move for node_moves in moves_by_node.values() for move in node_moves)
@@ -145,13 +149,20 @@ def find_last_move(moves: Iterable[Move], home: str, base: str) -> Move | None:
     `home` and `base` are the node's host and bridge according to the topology file. The search starts at the
     cluster's record, or else at `home`, and ignores the hosts on which the node has not run since then.
     """
-    valid = sorted((move for move in moves if move.base == base), key=lambda move: move.number, reverse=True)
-    start = next((move for move in valid if move.host == CLUSTER), None)
-    later = valid if start is None else [move for move in valid if move.number > start.number]
-    visited_hosts = {home if start is None else start.to}
-    while reached := {move.to for move in later if move.host in visited_hosts} - visited_hosts:
-        visited_hosts |= reached
-    return next((move for move in later if move.host in visited_hosts), start)
+    from_base = [move for move in moves if move.base == base]
+    newest_first = sorted(from_base, key=lambda move: move.number, reverse=True)
+    cluster_move = next((move for move in newest_first if move.host == CLUSTER), None)
+    if cluster_move is None:
+        first_host = home
+        candidates = newest_first
+    else:
+        first_host = cluster_move.to
+        candidates = [move for move in newest_first if move.number > cluster_move.number]
+    # A host becomes trusted when a trusted host reports a move to it.
+    trusted_hosts = {first_host}
+    while new_hosts := {move.to for move in candidates if move.host in trusted_hosts} - trusted_hosts:
+        trusted_hosts |= new_hosts
+    return next((move for move in candidates if move.host in trusted_hosts), cluster_move)
 
 
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
@@ -183,9 +194,11 @@ class ReplacementBridges:
 
     def __init__(self, topology: Topology) -> None:
         self._bridges = defaultdict[str | None, list[str]](list)
+        """The managed bridges of each host."""
         self._meshes = defaultdict[str, set[str]](set)
+        """The overlays and physical LANs to which each bridge is connected."""
         places = placement(topology)
-        meshes = dict[str, str]()
+        meshes = dict[str, str]()  # An overlay leads to itself, and an uplink leads to its LAN.
         for name, node in topology.nodes.items():
             # Use `type(node) is`, because `isinstance` is slow when the type does not match.
             if is_managed_bridge(node):
@@ -223,6 +236,7 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
     hosts = set(topology.hosts)
     for end, switch, _ in links_of(topology, node):
         if has_controller(topology.nodes.get(switch)):
+            # A node on the bridge of a user's controller must stay on the host of that bridge.
             hosts &= {placement(topology).get(switch)}
             continue
         exits = _find_switches_with_exit(topology, end)
@@ -239,9 +253,13 @@ def _find_switches_with_exit(topology: Topology, end: str) -> set[str]:
     external = external_bridges(topology.nodes, interface.network) if interface else []
     if interface is None or not external:
         return set()
-    part = Partitions(topology, wires(topology)).part_of(interface.network)
-    parts = set(map(part, external))
-    return {name for name, node in topology.nodes.items() if type(node) is Bridge and part(name) in parts}
+    partition_of = Partitions(topology, wires(topology)).part_of(interface.network)
+    exit_partitions = set(map(partition_of, external))
+    return {
+        name
+        for name, node in topology.nodes.items()
+        if type(node) is Bridge and partition_of(name) in exit_partitions
+    }
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:

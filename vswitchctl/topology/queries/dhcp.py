@@ -94,7 +94,8 @@ def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]
     unique = []
     for entry in entries:
         node = split_end(entry.end).node
-        unique.append(entry if name_owners.setdefault(entry.name, node) == node else entry._replace(name=""))
+        owner = name_owners.setdefault(entry.name, node)
+        unique.append(entry if owner == node else entry._replace(name=""))
     return tuple(unique)
 
 
@@ -194,17 +195,18 @@ def _service_addresses(
     topology: Topology, name: str, network: Network, gateways: Mapping[AnyNetwork, AnyAddress]
 ) -> Iterator[ServiceAddress]:
     options = network.dhcp or Dhcp()
-    taken = _taken_addresses(topology, name, network) if len(gateways) < len(network.subnets) else set()
+    has_unrouted_subnet = len(gateways) < len(network.subnets)
+    taken = _taken_addresses(topology, name, network) if has_unrouted_subnet else set()
     for subnet in index_subnets(network.subnets).subnets:
         if subnet in gateways:
             yield ServiceAddress(gateways[subnet], subnet, routed=True)
         elif isinstance(subnet, IPv4Network):
             declared = ip_address(options.address) if options.address else None
-            address = (
-                declared
-                if declared is not None and declared in subnet
-                else _find_highest_free_address(subnet, taken)
-            )
+            address: AnyAddress | None
+            if declared is not None and declared in subnet:
+                address = declared
+            else:
+                address = _find_highest_free_address(subnet, taken)
             if address is not None:
                 yield ServiceAddress(address, subnet, routed=False)
         else:

@@ -29,7 +29,8 @@ def holder_of(topology: Topology, entity: EntityId) -> Holder:
     interface = topology.interface(name) if section == "interfaces" else None
     if interface is not None:
         attributes = vars(topology.nodes[split_end(name).node])
-        return Holder(owner, attributes["tenant"], interface.network, attributes.get("domain") or "")
+        domain = attributes.get("domain") or ""  # Only a VM has a libvirt domain.
+        return Holder(owner, attributes["tenant"], interface.network, domain)
     if section == "networks" and name in topology.networks:
         return Holder(owner, topology.networks[name].tenant)
     if section == "routers" and name in topology.routers:
@@ -106,6 +107,7 @@ def zone_claims(stored: Stored, host: str) -> ZoneClaims:
         topology = stored.topology
         local_nodes = nodes_at(stored, host)
         filtered = filtered_interfaces(topology)
+        # The user of a zone is an interface or a NAT router. A router is present wherever its topology is.
         for user, zone in stored.zones.items():
             if user in filtered:
                 holder, node, can_arrive, _ = filtered[user]
@@ -123,9 +125,10 @@ def zone_claims(stored: Stored, host: str) -> ZoneClaims:
 
 
 def _add_claims(claims: dict[int, tuple[Holder, ...]], more: Mapping[int, tuple[Holder, ...]]) -> None:
-    shared = {zone: claims[zone] + more[zone] for zone in claims.keys() & more.keys()}
+    """Add the claims `more` to `claims`. A zone that appears in both keeps the claims of both."""
+    combined = {zone: claims[zone] + more[zone] for zone in claims.keys() & more.keys()}
     claims.update(more)
-    claims.update(shared)
+    claims.update(combined)
 
 
 class HostZones:

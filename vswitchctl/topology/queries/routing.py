@@ -161,12 +161,11 @@ def gateway_towards(network: Network, next_hop: AnyAddress) -> AnyAddress | None
 
 def routes_to_outside(topology: Topology, router: Router, version: int) -> list[RouterRoute]:
     """Return the IPv4 or IPv6 routes whose next hop is in the router's outside network."""
-    return [
-        route
-        for route in (router.routes if router.outside else ())
-        if (":" in route.via) == (version == 6)
-        and next_hop_network(topology, router, route) == router.outside
-    ]
+    if not router.outside:
+        return []
+    wants_ipv6 = version == 6
+    routes = [route for route in router.routes if (":" in route.via) == wants_ipv6]
+    return [route for route in routes if next_hop_network(topology, router, route) == router.outside]
 
 
 def routed_ipv6_prefixes(topology: Topology, router: Router) -> list[IPv6Network]:
@@ -201,15 +200,22 @@ def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
     routes = {IPv4Network(route.via): route.via for route in static}
     for subnet in routed_subnets(network):
         if isinstance(subnet, IPv4Network):
-            # Look up the subnet and then ever shorter prefixes, so that the longest match comes first.
-            covering = (by_prefix.get(subnet.supernet(bits)) for bits in range(subnet.prefixlen + 1))
-            routes[subnet] = next(filter(None, covering), static[0].via)
+            routes[subnet] = _find_longest_match(subnet, by_prefix) or static[0].via
     subnets = RoutedSubnets(topology, router)
     return {
         prefix: via
         for prefix, via in routes.items()
         if all(name == router.outside for name, _ in subnets.around(prefix))
     }
+
+
+def _find_longest_match(subnet: IPv4Network, next_hops: Mapping[AnyNetwork, str]) -> str | None:
+    """Return the next hop of the longest prefix that contains the subnet, or None if there is none."""
+    for removed_bits in range(subnet.prefixlen + 1):
+        next_hop = next_hops.get(subnet.supernet(prefixlen_diff=removed_bits))
+        if next_hop:
+            return next_hop
+    return None
 
 
 def uplinks_of(topology: Topology, network: str) -> list[str]:
@@ -266,7 +272,9 @@ def _addresses_by_gateway(
     """Yield (subnet, gateway, addresses), grouping the interface's addresses by routed subnet."""
     gateways, routed = _index_gateways(network.subnets, network.gateway)
     by_position = defaultdict[int, list[IPv4Interface | IPv6Interface]](list)
-    for address in map(ip_interface, interface.ip if gateways else ()):
+    if not gateways:
+        return
+    for address in map(ip_interface, interface.ip):
         for position in routed.positions(address.version, int(address), int(address)):
             by_position[position].append(address)
     for position in sorted(by_position):

@@ -97,6 +97,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
             "sflow": None,
         }
     )
+    # Each end of the tenant's links is either one of its interfaces or a bridge.
     bridges = {end for link in links for end in link.ends} - ends.keys()
     foreign_names = frozenset(_outside_names(topology, document)) - networks.keys() - nodes.keys()
     return TenantPart(
@@ -109,7 +110,9 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
 
 
 def _outside_names(topology: Topology, part: Topology) -> Iterator[str]:
-    for outside in {topology.routers[name].outside for name in part.routers} - part.networks.keys():
+    """Yield the foreign outside networks of a tenant's routers, and their uplinks and uplink devices."""
+    outside_networks = {topology.routers[name].outside for name in part.routers}
+    for outside in outside_networks - part.networks.keys():
         if outside is not None:
             yield outside
             for name in uplinks_of(topology, outside):
@@ -154,11 +157,11 @@ def _select_groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
             tenant_groups |= referenced
         else:
             foreign_groups |= referenced
+    exclusive_groups = tenant_groups - foreign_groups
     return {
         name
         for name, group in topology.groups.items()
-        if name in tenant_groups - foreign_groups
-        and all(tenant_of(topology, end) == tenant for end in group.members)
+        if name in exclusive_groups and all(tenant_of(topology, end) == tenant for end in group.members)
     }
 
 

@@ -127,12 +127,16 @@ def with_other_ways(direct: Sequence[Traffic], *topologies: Topology) -> tuple[T
     kinds = list(direct)
     if any(interface.enforced_acls for interface in interfaces):
         # Interfaces without a declared address have a link-local address too.
-        names = by_name or {kind.name: kind for kind in list_ip_classes(list(_rules_in_use(topologies)), [6])}
-        kinds += (_in_version(kind, 6, Way.LINK_LOCAL) for kind in names.values())
+        link_local = by_name or {
+            kind.name: kind for kind in list_ip_classes(list(_rules_in_use(topologies)), [6])
+        }
+        kinds += (_in_version(kind, 6, Way.LINK_LOCAL) for kind in link_local.values())
         if any(map(has_other_addresses, interfaces)):
             kinds += (replace(kind, way=Way.OTHER_ADDRESS) for kind in direct if kind.version)
     if any(router.floating or router.forwards for router in routers):
-        for name in sorted({forward.protocol for router in routers for forward in router.forwards}):
+        # A forwarded protocol needs a class even if no rule mentions it.
+        forwarded_protocols = {forward.protocol for router in routers for forward in router.forwards}
+        for name in sorted(forwarded_protocols):
             if all(kind.protocol != PROTOCOL_NUMBERS[name] for kind in by_name.values()):
                 by_name[name] = Traffic(name, 4, PROTOCOL_NUMBERS[name], port=1, ports=((0, PORT_MAX),))
         kinds += (_in_version(kind, 4, Way.NAT) for kind in by_name.values())
@@ -160,7 +164,10 @@ def source_ports(topology: Topology) -> range:
         for first, last in spans(rule.ports):
             edges.update((first, last + 1))
     inner = range(SOURCE_PORT + 1, SOURCE_PORTS.stop)
-    return range(SOURCE_PORT, SOURCE_PORT + 1) if edges & set(inner) else SOURCE_PORTS
+    if edges.isdisjoint(inner):
+        return SOURCE_PORTS
+    # A rule's range begins or ends among the source ports, so use only the first of them.
+    return range(SOURCE_PORT, SOURCE_PORT + 1)
 
 
 def _rules_in_use(topologies: Iterable[Topology]) -> Iterator[Rule]:
@@ -186,28 +193,40 @@ def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, 
 
     Yield (name, sample port, port ranges) for each group. Ports that no rule mentions form the last group.
     """
+    classes = _group_ports(rules)
+    unmentioned = classes.pop(frozenset(), None)
+    for ranges in sorted(classes.values()):
+        yield f"{word} {_spans_text(ranges)}", _choose_sample_port(ranges), tuple(ranges)
+    if unmentioned is not None:
+        name = f"{word} other" if classes else word
+        yield name, _choose_sample_port(unmentioned), tuple(unmentioned)
+
+
+def _group_ports(rules: Iterable[Rule]) -> dict[frozenset[int], list[Span]]:
+    """Divide all ports into ranges, keyed by the indexes of the rules' port lists that contain them."""
     port_lists = list(dict.fromkeys(spans(rule.ports) for rule in rules if rule.ports))
+    # Cut wherever a range begins or ends, so that all ports between two cuts are in the same lists.
     cuts = {0, PORT_MAX + 1}
-    cuts.update(edge for ranges in port_lists for first, last in ranges for edge in (first, last + 1))
-    edges = sorted(cuts)
+    for ranges in port_lists:
+        for first, last in ranges:
+            cuts.update((first, last + 1))
     classes: dict[frozenset[int], list[Span]] = {}
-    for first, stop in pairwise(edges):
+    for first, stop in pairwise(sorted(cuts)):
         matching_lists = frozenset(
             number for number, ranges in enumerate(port_lists) if any(a <= first <= b for a, b in ranges)
         )
-        parts = classes.setdefault(matching_lists, [])
-        if parts and parts[-1][1] == first - 1:
-            parts[-1] = parts[-1][0], stop - 1
-        else:
-            parts.append((first, stop - 1))
-    # Sort the groups by their ports, with the ports that no rule mentions last.
-    for matching_lists in sorted(
-        classes, key=lambda matching_lists: (not matching_lists, classes[matching_lists])
-    ):
-        parts = classes[matching_lists]
-        remainder_label = "other" if len(classes) > 1 else ""
-        label = _spans_text(parts) if matching_lists else remainder_label
-        yield f"{word} {label}".strip(), _choose_sample_port(parts), tuple(parts)
+        _append_span(classes.setdefault(matching_lists, []), first, stop - 1)
+    return classes
+
+
+def _append_span(ranges: list[Span], first: int, last: int) -> None:
+    """Append a range of ports, or extend the previous range if the two are adjacent."""
+    if ranges:
+        previous_first, previous_last = ranges[-1]
+        if previous_last + 1 == first:
+            ranges[-1] = (previous_first, last)
+            return
+    ranges.append((first, last))
 
 
 def _choose_sample_port(parts: Collection[Span]) -> int:

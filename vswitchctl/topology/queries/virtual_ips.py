@@ -22,15 +22,16 @@ def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
 
     Port groups without VMs are included, because a route may already point to one of their addresses.
     """
-    lists = [
+    allow_lists = [
         (interface.network, interface.allowed)
         for interface in index_nodes(topology).interfaces.values()
         if interface.allowed
     ]
     for name, network in topology.networks.items():
-        lists += [(name, group.allowed) for group in network.portgroups.values()]
-    texts = dict.fromkeys((name, pair.ip) for name, pairs in lists for pair in pairs)
-    return ((name, ip_network(text)) for name, text in texts if text is not None)
+        allow_lists += [(name, group.allowed) for group in network.portgroups.values()]
+    # Many interfaces allow the same address, which needs to be parsed only once.
+    unique_entries = dict.fromkeys((name, pair.ip) for name, pairs in allow_lists for pair in pairs)
+    return ((name, ip_network(text)) for name, text in unique_entries if text is not None)
 
 
 def find_virtual_ip_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
@@ -42,12 +43,14 @@ def find_virtual_ip_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork,
         if name in routers and name in topology.networks:
             ranges_by_network[name].update(intersect_with_subnets(addresses, subnets(name)))
     return {
-        network: tuple(
-            sorted(ranges, key=lambda prefix: (prefix.version, int(prefix.network_address), prefix.prefixlen))
-        )
+        network: tuple(sorted(ranges, key=_prefix_order))
         for network, ranges in ranges_by_network.items()
         if ranges
     }
+
+
+def _prefix_order(prefix: AnyNetwork) -> tuple[int, int, int]:
+    return prefix.version, int(prefix.network_address), prefix.prefixlen
 
 
 def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork]) -> list[AnyNetwork]:
@@ -77,7 +80,8 @@ def possible_holders(topology: Topology, network: str, address: str) -> tuple[st
                 declaring.add(end)
             if any(pair.ip is not None and wanted in ip_network(pair.ip) for pair in interface.allowed):
                 allowed.add(end)
-    return tuple(sorted(declaring | allowed)) if allowed - declaring else ()
+    standbys = allowed - declaring
+    return tuple(sorted(declaring | standbys)) if standbys else ()
 
 
 def sort_virtual_ips_last(topology: Topology, end: str) -> tuple[str, ...]:

@@ -49,7 +49,8 @@ def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
             keys.of_node = _read_key(expansion, node, ("nodes", name))
             stripped_node = node.without(KEY)
         interfaces = node.get("interfaces")
-        for interface_name, interface in interfaces.items() if isinstance(interfaces, MarkedDict) else ():
+        written_interfaces: Mapping[str, Any] = interfaces if isinstance(interfaces, MarkedDict) else {}
+        for interface_name, interface in written_interfaces.items():
             if not isinstance(interface, MarkedDict) or KEY not in interface:
                 continue
             # Copy the node before its first change, because a YAML alias may share it.
@@ -87,7 +88,7 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
     """Add a link to the named bridge for each `bridge: NAME` setting, unless the link already exists."""
     if not keys_by_node:
         return
-    links = defaultdict[str, dict[str, None]](dict)
+    links = defaultdict[str, dict[str, None]](dict)  # Each inner dict serves as an ordered set.
     for end, peer in expansion.linked_ends():
         links[end][peer] = None
 
@@ -115,21 +116,19 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
 def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: NodeKeys, links: _Links) -> None:
     """Link each interface of an endpoint to its bridge. A VLAN interface shares the link of its parent."""
     names = interfaces if isinstance(interfaces, MarkedDict) else {}
-    # Group the interfaces by the device whose link they use.
-    devices = defaultdict[str, list[str]](list)
-    for name in names:
-        is_vlan = tag_of(name) and base_of(name) and not links.get(f"{node}:{name}")
-        devices[base_of(name) if is_vlan else name].append(name)
     bridges = set[str | None]()
-    for device, members in devices.items():
+    for device, members in _group_by_device(node, names, links).items():
         if device in names and device not in members:
             continue  # Skip a VLAN interface whose parent is also a VLAN interface.
         end = f"{node}:{device}"
         interface_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
-        effective_key = (
-            interface_keys.get(device) if device in names else next(iter(interface_keys.values()), None)
-        )
-        effective_key = effective_key or keys.of_node
+        if device in names:
+            device_key = interface_keys.get(device)
+        else:
+            # The parent is not declared, so the first key of its VLAN interfaces decides.
+            device_key = next(iter(interface_keys.values()), None)
+        effective_key = device_key or keys.of_node
+        # An entry under `links` takes precedence over the keys.
         bridge = next(iter(links.get(end, ())), None)
         if bridge is None and effective_key is not None:
             if effective_key.bridge is None:
@@ -143,6 +142,16 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
                 expansion.omit_link()
     if keys.of_node and keys.of_node.bridge not in (None, *bridges) and not keys.of_interfaces:
         _warn_of_unused(expansion, node, keys.of_node, has_interfaces=bool(names))
+
+
+def _group_by_device(node: str, interfaces: Collection[str], links: _Links) -> dict[str, list[str]]:
+    """Group the interfaces by the device whose link they use, such as 'eth0' for 'eth0' and 'eth0.10'."""
+    devices = defaultdict[str, list[str]](list)
+    for name in interfaces:
+        uses_parent_link = tag_of(name) and base_of(name) and not links.get(f"{node}:{name}")
+        device = base_of(name) if uses_parent_link else name
+        devices[device].append(name)
+    return devices
 
 
 def _warn_of_unused(expansion: Expansion, node: str, key: BridgeKey, *, has_interfaces: bool) -> None:

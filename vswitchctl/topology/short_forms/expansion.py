@@ -86,6 +86,7 @@ class Expansion:
 
     def replace(self, section: str, name: str, entry: MarkedDict) -> None:
         """Replace an entry in a section such as `nodes`, keeping the order and the source line number."""
+        # Copy the section before its first change, so that `written` stays as the file has it.
         if self.data[section] is self.written.get(section):
             self.data[section] = copy_of(self.data[section])
         self.data[section][name] = entry
@@ -100,7 +101,8 @@ class Expansion:
     def linked_ends(self) -> Iterator[tuple[str, str]]:
         """Yield (A, B) and (B, A) for each well-formed link between A and B."""
         links = self.data.get("links")
-        for link in links if isinstance(links, MarkedList) else (links,):
+        entries = links if isinstance(links, MarkedList) else (links,)  # A single link needs no list.
+        for link in entries:
             match link:
                 case {"ends": [str(first), str(second)]}:
                     yield first, second
@@ -120,7 +122,8 @@ class Expansion:
     def _mutable_links(self, place: Place) -> MarkedList | None:
         """Return a modifiable copy of the `links` section, or None if the section is malformed."""
         written: Any = self.data.get("links")
-        if written is not self.written.get("links"):
+        is_already_copied = written is not self.written.get("links")
+        if is_already_copied:
             return written if isinstance(written, MarkedList) else None
         place = self.data.places.get("links", place)
         links = MarkedList(place)

@@ -31,6 +31,7 @@ also rare in LANs and VPNs.
 """
 
 DEFAULT_ROUTES: Final = {4: ("default", "0.0.0.0/0"), 6: ("::/0",)}
+"""The spellings of the default route in each IP version. A generated route uses the first."""
 
 
 # The positions of the two addresses in a transit subnet.
@@ -84,14 +85,7 @@ def _connect(
     transits = _choose_transits(expansion, f"{topology}/{name}", router)
     network = f"{name}-transit"
     uplink = f"{name}-exit"
-    if len(network) > MAX_NAME_LENGTH:
-        raise _Refused("through_host", "the router's name is too long for this key", "shorten the name")
-    for section, added in (("networks", network), ("nodes", uplink)):
-        if not isinstance(expansion.data.get(section), MarkedDict):
-            raise _Refused("through_host", f"the file has no {section}", f"declare them under '{section}'")
-        if added in expansion.data[section]:
-            message = f"this key adds '{added}' to '{section}', but that name is already used"
-            raise _Refused("through_host", message, "rename the router or the other object")
+    _check_added_names(expansion, network, uplink)
     mac = exit_mac(str(topology), uplink)
     routes = _written_routes(router, transits, mac)
     for subnet in transits:
@@ -118,8 +112,20 @@ def _connect(
     expansion.add_link(bridge, uplink, origin)
 
 
-def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
-    """Return the bridge of the exit host to which the uplink is linked."""
+def _check_added_names(expansion: Expansion, network: str, uplink: str) -> None:
+    """Refuse the router unless its transit network and its uplink can be added under these names."""
+    if len(network) > MAX_NAME_LENGTH:
+        raise _Refused("through_host", "the router's name is too long for this key", "shorten the name")
+    for section, added in (("networks", network), ("nodes", uplink)):
+        if not isinstance(expansion.data.get(section), MarkedDict):
+            raise _Refused("through_host", f"the file has no {section}", f"declare them under '{section}'")
+        if added in expansion.data[section]:
+            message = f"this key adds '{added}' to '{section}', but that name is already used"
+            raise _Refused("through_host", message, "rename the router or the other object")
+
+
+def _choose_exit_host(bridges: HostBridges, router: MarkedDict) -> str:
+    """Return the host that `through_host` names, or the only host if the value is true."""
     host = router["through_host"]
     hosts = list(bridges.hosts)
     if host is True and len(hosts) > 1:
@@ -133,6 +139,12 @@ def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
     elif host not in hosts:
         remedy = f"choose one of these hosts: {list_some(hosts)}" if hosts else "write 'through_host: true'"
         raise _Refused("through_host", f"unknown host {shown(host)}", remedy)
+    return str(host)
+
+
+def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
+    """Return the bridge of the exit host to which the uplink is linked."""
+    host = _choose_exit_host(bridges, router)
     candidates = bridges.bridges_of(host)
     chosen = router.get("bridge")
     where = f"host '{host}'" if host else "the host"
@@ -149,20 +161,9 @@ def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
 
 def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> list[AnyNetwork]:
     """Return the IPv4 transit subnet, followed by the IPv6 one if the router has an IPv6 gateway."""
-    number = int.from_bytes(hashlib.blake2b(seed.encode(), digest_size=4).digest())
-    transits: dict[int, AnyNetwork] = {}
-    for version, (pool, length) in TRANSIT_RANGES.items():
-        size = 1 << (pool.max_prefixlen - length)
-        offset = (number * size) % pool.num_addresses
-        transits[version] = ip_network((pool[offset], length))
+    transits = _derive_transits(seed)
     for text in _items(router.get("transit")):
-        try:
-            subnet = ip_network(str(text))
-        except ValueError:
-            subnet = None
-        if subnet is None or subnet.num_addresses < 4:
-            message = f"{shown(text)} is not a subnet with at least four addresses"
-            raise _Refused("transit", message, "write an unused subnet, such as 172.31.255.0/30")
+        subnet = _parse_transit(text)
         transits[subnet.version] = subnet
     networks = dict(expansion.entries("networks"))
     inside_networks = [
@@ -179,6 +180,28 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
                 )
     has_ipv6 = any(":" in str(text) for network in inside_networks for text in _items(network.get("gateway")))
     return list(transits.values()) if has_ipv6 else [transits[4]]
+
+
+def _derive_transits(seed: str) -> dict[int, AnyNetwork]:
+    """Pick a subnet for each IP version by a hash of `seed`, so that a router always gets the same ones."""
+    number = int.from_bytes(hashlib.blake2b(seed.encode(), digest_size=4).digest())
+    transits: dict[int, AnyNetwork] = {}
+    for version, (pool, prefix_length) in TRANSIT_RANGES.items():
+        subnet_size = 1 << (pool.max_prefixlen - prefix_length)
+        offset = (number * subnet_size) % pool.num_addresses
+        transits[version] = ip_network((pool[offset], prefix_length))
+    return transits
+
+
+def _parse_transit(text: object) -> AnyNetwork:
+    try:
+        subnet = ip_network(str(text))
+    except ValueError:
+        subnet = None
+    if subnet is None or subnet.num_addresses < 4:
+        message = f"{shown(text)} is not a subnet with at least four addresses"
+        raise _Refused("transit", message, "write an unused subnet, such as 172.31.255.0/30")
+    return subnet
 
 
 def _written_routes(router: MarkedDict, transits: list[AnyNetwork], mac: str) -> MarkedList:

@@ -25,6 +25,13 @@ def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
     if container is None:
         return None
     graph = AttributedGraph(_graph_attributes(data, container), directed=container.get("directed") is True)
+    node_ids = _add_nodes(graph, container, source)
+    _add_edges(graph, container, node_ids, source)
+    return graph
+
+
+def _add_nodes(graph: AttributedGraph, container: MarkedDict, source: Source) -> list[str]:
+    """Add the nodes to the graph, and return their IDs in the order of the file."""
     node_ids: list[str] = []
     for key, node, place in _items(_find_collection(container, _NODES)):
         attributes = _flatten_attributes(node, place)
@@ -39,17 +46,21 @@ def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
             identifier = name if name and name not in graph.vertices else f"node {len(node_ids)}"
         node_ids.append(identifier)
         graph.vertices.put(identifier, attributes, place)
+    return node_ids
+
+
+def _add_edges(graph: AttributedGraph, container: MarkedDict, node_ids: list[str], source: Source) -> None:
     for _, edge, place in _items(_find_collection(container, _EDGES)):
         attributes = _flatten_attributes(edge, place)
-        a, b = (_resolve_node_id(attributes, keys, graph, node_ids) for keys in (_SOURCES, _TARGETS))
-        if not a or not b:
+        from_id = _resolve_node_id(attributes, _SOURCES, graph, node_ids)
+        to_id = _resolve_node_id(attributes, _TARGETS, graph, node_ids)
+        if not from_id or not to_id:
             remedy = 'write each edge in the form {"source": "web1", "target": "br-a"}'
             source.error(place.line, (), "an edge must have both a 'source' and a 'target'", remedy)
             continue
         for key in (*_SOURCES, *_TARGETS):
             attributes = attributes.without(key)
-        graph.edges.append(Edge(a, b, attributes))
-    return graph
+        graph.edges.append(Edge(from_id, to_id, attributes))
 
 
 def _find_graph_container(data: Any) -> MarkedDict | None:
@@ -128,7 +139,8 @@ def _flatten_attributes(item: Any, place: Place) -> MarkedDict:
     wrapped = [item[key] for key in _WRAPPERS if isinstance(item.get(key), MarkedDict)]
     for part in (item, *wrapped):
         for key, value in part.items():
-            if key not in attributes and not any(value is wrapper for wrapper in wrapped):
+            is_wrapper = any(value is wrapper for wrapper in wrapped)
+            if key not in attributes and not is_wrapper:
                 attributes.put(key, value, part.places[key])
     return attributes
 
