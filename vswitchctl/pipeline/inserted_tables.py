@@ -36,6 +36,8 @@ _TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
 _TYPE_AND_LENGTH_BYTES = 4
 _APPLY_ACTIONS_HEADER_BYTES = 8
 _CLONE_HEADER_BYTES = 16
+_MIN_ELEMENT_BYTES = 8
+"""The length of the shortest instruction or action."""
 
 AppFlows = Mapping[Hashable, FlowTable]
 """The OpenFlow flows of one plugin, divided into named groups that are cached separately."""
@@ -47,7 +49,9 @@ class TableLinker:
     def __init__(self, apps: Sequence[App]) -> None:
         inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
+        """The name of the plugin that adds each table, in the order of the table numbers."""
         self._cache_inputs: tuple[list[Table], Owner] | None = None
+        """The tables in use and the bridge, for which `_previous` is valid."""
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
         """A cache of each plugin's original and rewritten flows, used to avoid rewriting them again."""
 
@@ -67,16 +71,16 @@ class TableLinker:
         old_parts, old_linked = self._previous.get(app, ({}, {}))
         if parts is old_parts:
             return old_linked
-        linked = {
-            name: old_linked[name] if part is old_parts.get(name) else _redirect_part(part, tables)
-            for name, part in parts.items()
-        }
+        linked: dict[Hashable, FlowTable] = {}
+        for name, part in parts.items():
+            is_unchanged = part is old_parts.get(name)
+            linked[name] = old_linked[name] if is_unchanged else _redirect_part(part, tables)
         for table in tables:
             if self._app_names[table] == app:
                 # If the plugin has no table-miss flow, add one that continues to the next table.
-                key, value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
-                if not any(key in part for part in parts.values()):
-                    linked["default flow", table] = _redirect_part({key: value}, tables)
+                miss_key, miss_value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
+                if not any(miss_key in part for part in parts.values()):
+                    linked["default flow", table] = _redirect_part({miss_key: miss_value}, tables)
         self._previous[app] = parts, linked
         return linked
 
@@ -99,6 +103,7 @@ def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) ->
     """
     for offset in _find_jumps(value):
         for table in tables:
+            # The byte at `offset` is the jump's target. `table` is inserted before `STAGE_AHEAD[table.id]`.
             if table.id > source_id and value[offset] == STAGE_AHEAD[table.id].entry_id:
                 value = value[:offset] + bytes([table.id]) + value[offset + 1 :]
                 break
@@ -107,6 +112,7 @@ def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) ->
 
 def _find_jumps(value: FlowValue) -> Iterator[int]:
     """Yield the byte offset of the target table number in each goto_table, resubmit and ct of a flow."""
+    # The instructions follow a header of `HEAD` bytes.
     for kind, start, end in _split(value, HEAD, len(value)):
         if kind == _GOTO_TABLE:
             yield start + _TYPE_AND_LENGTH_BYTES
@@ -117,11 +123,11 @@ def _find_jumps(value: FlowValue) -> Iterator[int]:
 def _find_action_jumps(value: FlowValue, list_start: int, list_end: int) -> Iterator[int]:
     for kind, start, end in _split(value, list_start, list_end):
         if kind == _EXPERIMENTER:
-            extension = unpack_from(">IH", value, start + _TYPE_AND_LENGTH_BYTES)
-            if extension == _CLONE:
+            experimenter_and_subtype = unpack_from(">IH", value, start + _TYPE_AND_LENGTH_BYTES)
+            if experimenter_and_subtype == _CLONE:
                 yield from _find_action_jumps(value, start + _CLONE_HEADER_BYTES, end)
-            elif extension in _TABLE_OFFSETS:
-                yield start + _TABLE_OFFSETS[extension]
+            elif experimenter_and_subtype in _TABLE_OFFSETS:
+                yield start + _TABLE_OFFSETS[experimenter_and_subtype]
 
 
 def _split(value: FlowValue, start: int, end: int) -> Iterator[tuple[int, int, int]]:
@@ -129,4 +135,4 @@ def _split(value: FlowValue, start: int, end: int) -> Iterator[tuple[int, int, i
     while start < end:
         kind, length = unpack_from(">HH", value, start)
         yield kind, start, start + length
-        start += max(length, 8)
+        start += max(length, _MIN_ELEMENT_BYTES)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from ipaddress import ip_address
 from struct import unpack_from
+from typing import NamedTuple
 
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NAMES, SCTP, TCP, UDP
 
@@ -31,6 +32,10 @@ __all__ = [
 ETHERNET = 14
 """The length of an Ethernet header in bytes. Its last two bytes are the Ethertype."""
 
+_DST_MAC = slice(0, 6)
+_SRC_MAC = slice(6, 12)
+_ETHERTYPE = slice(12, ETHERNET)
+
 IPV4 = 0x0800
 IPV6 = 0x86DD
 ARP = 0x0806
@@ -47,6 +52,8 @@ Their length field counts units of 8 bytes, and excludes the first unit (RFC 820
 """
 _FRAGMENT = 44
 _MAX_EXTENSIONS = 8
+_EXTENSION_UNIT_BYTES = 8
+"""The length of a fragment header, and the minimum length of every other extension header."""
 
 _MIN_IPV4_HEADER_BYTES = 20
 _IPV6_HEADER_BYTES = 40
@@ -80,7 +87,7 @@ class IpPacket:
 
 def version_of(frame: bytes) -> int | None:
     """Return the IP version of a frame (4 or 6), or None for a non-IP frame."""
-    return {IPV4: 4, IPV6: 6}.get(int.from_bytes(frame[12:ETHERNET], "big"))
+    return {IPV4: 4, IPV6: 6}.get(int.from_bytes(frame[_ETHERTYPE], "big"))
 
 
 def read_ip(frame: bytes) -> IpPacket | None:
@@ -89,11 +96,16 @@ def read_ip(frame: bytes) -> IpPacket | None:
     if version is None:
         return None
     read = _read_v4 if version == 4 else _read_v6
-    return read(src_mac=frame[6:12], dst_mac=frame[:6], ip=frame[ETHERNET:])
+    return read(src_mac=frame[_SRC_MAC], dst_mac=frame[_DST_MAC], ip=frame[ETHERNET:])
 
 
 def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
-    # The first byte holds the version, and the header's length in 32-bit words (RFC 791 section 3.1).
+    # The header has these fields (RFC 791 section 3.1):
+    #   byte 0       the version (4 bits), and the header's length in 32-bit words (4 bits)
+    #   bytes 2-3    the total length
+    #   bytes 6-7    the flags and the fragment offset
+    #   byte 9       the protocol
+    #   bytes 12-19  the source and destination addresses
     if len(ip) < _MIN_IPV4_HEADER_BYTES or (ip[0] >> 4) != 4:
         return None
     header_length = (ip[0] & 0x0F) * 4
@@ -116,6 +128,10 @@ def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
 
 
 def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
+    # The header has these fields (RFC 8200 section 3):
+    #   byte 0      the version (the upper 4 bits)
+    #   bytes 4-5   the length of everything after this header
+    #   bytes 8-39  the source and destination addresses
     if len(ip) < _IPV6_HEADER_BYTES or (ip[0] >> 4) != 6:
         return None
     (length,) = unpack_from(">H", ip, 4)
@@ -123,45 +139,48 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
     upper = _find_upper_layer(packet)
     if upper is None:
         return None
-    protocol, offset, first = upper
     return IpPacket(
         version=6,
         src_mac=src_mac,
         dst_mac=dst_mac,
         src=ip[8:24],
         dst=ip[24:40],
-        protocol=protocol,
+        protocol=upper.protocol,
         whole=packet,
-        payload=packet[offset:],
-        length=_IPV6_HEADER_BYTES + length - offset,
-        first=first,
+        payload=packet[upper.offset :],
+        length=_IPV6_HEADER_BYTES + length - upper.offset,
+        first=upper.first,
     )
 
 
-def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
-    """Skip the IPv6 extension headers, and return (upper-layer protocol, offset, first).
+class _UpperLayer(NamedTuple):
+    """The protocol of an IPv6 packet's payload, and the offset at which that payload begins."""
 
-    `first` is true for an unfragmented packet and for a first fragment. Return None if the extension headers
-    are truncated or too numerous.
-    """
+    protocol: int
+    offset: int
+    first: bool
+    """True for an unfragmented packet and for a first fragment."""
+
+
+def _find_upper_layer(whole: bytes) -> _UpperLayer | None:
+    """Skip the IPv6 extension headers. Return None if they are truncated or too numerous."""
     protocol = whole[6]  # The field Next Header, which is also the first byte of each extension header.
     offset = _IPV6_HEADER_BYTES
-    first = True
     for _ in range(_MAX_EXTENSIONS):
         if protocol not in _EXTENSIONS and protocol != _FRAGMENT:
-            return protocol, offset, first
-        if offset + 8 > len(whole):
+            return _UpperLayer(protocol, offset, first=True)
+        if offset + _EXTENSION_UNIT_BYTES > len(whole):
             return None
+        next_protocol = whole[offset]
         if protocol == _FRAGMENT:
             (fragment,) = unpack_from(">H", whole, offset + 2)
-            first = (fragment & _IPV6_FRAGMENT_OFFSET) == 0
-            protocol = whole[offset]
-            offset += 8
-            if not first:
-                return protocol, offset, False
+            offset += _EXTENSION_UNIT_BYTES
+            if fragment & _IPV6_FRAGMENT_OFFSET:  # Only the first fragment contains further headers.
+                return _UpperLayer(next_protocol, offset, first=False)
         else:
-            protocol = whole[offset]
-            offset += 8 + 8 * whole[offset + 1]
+            further_units = whole[offset + 1]
+            offset += (1 + further_units) * _EXTENSION_UNIT_BYTES
+        protocol = next_protocol
     return None
 
 
@@ -182,14 +201,15 @@ def frame_words(frame: bytes) -> str:
             dst = f"[{dst}]"
         return f"{name} {src}:{src_port} > {dst}:{dst_port}"
     if packet.protocol in (ICMP, ICMPV6) and len(packet.payload) >= 2:
-        return f"{name} type {packet.payload[0]} code {packet.payload[1]} {src} > {dst}"
+        icmp_type, icmp_code = packet.payload[:2]
+        return f"{name} type {icmp_type} code {icmp_code} {src} > {dst}"
     return f"{name} {src} > {dst}"
 
 
 def _describe_other_frame(frame: bytes) -> str:
     if len(frame) < ETHERNET:
         return f"a frame of {len(frame)} bytes"
-    ethertype = int.from_bytes(frame[12:ETHERNET], "big")
+    ethertype = int.from_bytes(frame[_ETHERTYPE], "big")
     known_names = {ARP: "arp", IPV4: "truncated IPv4 packet", IPV6: "truncated IPv6 packet"}
     name = known_names.get(ethertype, f"ethertype 0x{ethertype:04x}")
-    return f"{name} {frame[6:12].hex(':')} > {frame[:6].hex(':')}"
+    return f"{name} {frame[_SRC_MAC].hex(':')} > {frame[_DST_MAC].hex(':')}"

@@ -26,25 +26,31 @@ def generate_packer(
     - `limits` lists each variable's name with a mask of the bits that must be 0.
     - `halves` has two byte templates per flow. The first contains the match, and the second the actions.
     - `refuse` is called to raise an error if a value is too large or the number of values is wrong.
+
+    For one flow with one variable, the generated function resembles this, apart from the checks:
+
+        def of(*row):
+            (value0,) = row
+            number1 = (value0 << 16)
+            (half0, half1) = unpack(pack(bytes0, number1, bytes2, value0))
+            return iter(((half0, half1),))
+
+    `pack` encodes all halves as one byte string, and `unpack` cuts that string into the halves.
     """
     # Name the local variables of the generated function. Equal halves and constants share a name.
     half_names = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
     struct, items = packed([part for half in half_names for part in half])
     value_names = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
     constant_names = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
-    texts = [
-        constant_names[item] if isinstance(item, bytes) else _number_source(item, value_names)
-        for item in items
-    ]
-    # Each text is the source of one argument of `pack`. Only a calculation, such as '(value0 << 16)', has
-    # spaces. It gets a variable, so that it runs only once.
-    calculation_names = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
-
+    arguments = []
+    for item in items:
+        if isinstance(item, bytes):
+            arguments.append(constant_names[item])
+        else:
+            arguments.append(_number_source(item, value_names))
+    calculations, pack_arguments = _extract_calculations(arguments)
     is_too_large = " or ".join(f"{value_names[name]} & {bits}" for name, bits in limits if bits) or "False"
-    calculations = "; ".join(f"{name} = {text}" for text, name in calculation_names.items())
-    pack_arguments = ", ".join(calculation_names.get(text, text) for text in texts)
-    names = [half_names[half] for half in halves]
-    flows = [_tuple_source(pair) for pair in zip(names[::2], names[1::2], strict=True)]
+    flows = _flows_source([half_names[half] for half in halves])
     source = f"""
 def of(*row):
     if len(row) != {len(value_names)}:
@@ -54,7 +60,7 @@ def of(*row):
         refuse(row)
     {calculations}
     {_tuple_source(half_names.values())} = unpack(pack({pack_arguments}))
-    return iter({_tuple_source(flows)})
+    return iter({flows})
 """
     splitter = Struct("".join(f"{size(half)}s" for half in half_names))
     scope: dict[str, Any] = {name: item for item, name in constant_names.items()}
@@ -64,12 +70,32 @@ def of(*row):
     return cast("Callable[..., Iterator[Entry]]", scope.pop("of"))
 
 
+def _extract_calculations(arguments: Sequence[str]) -> tuple[str, str]:
+    """Give each calculation among the arguments a variable, so that a repeated one runs only once.
+
+    Return the source of the assignments, and the source of the argument list that uses the variables.
+    """
+    # Only a calculation, such as '(value0 << 16)', contains spaces.
+    variables = {text: f"number{index}" for index, text in enumerate(arguments) if " " in text}
+    assignments = "; ".join(f"{variable} = {text}" for text, variable in variables.items())
+    argument_list = ", ".join(variables.get(text, text) for text in arguments)
+    return assignments, argument_list
+
+
+def _flows_source(half_names: Sequence[str]) -> str:
+    """Return the source of a tuple that has a pair of match and actions for each flow."""
+    matches = half_names[::2]
+    actions = half_names[1::2]
+    return _tuple_source(_tuple_source(pair) for pair in zip(matches, actions, strict=True))
+
+
 def _tuple_source(texts: Iterable[str]) -> str:
     elements = "".join(f"{text}, " for text in texts)
     return f"({elements})"
 
 
 def _number_source(number: Number, value_names: dict[str, str]) -> str:
+    """Return the expression that computes a number from the variables, such as '4096 | (value0 << 16)'."""
     terms = [str(number.base)] if number.base else []
     for name, left, right, mask in number.terms:
         text = value_names[name]

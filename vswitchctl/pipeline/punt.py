@@ -163,14 +163,18 @@ def answers_of(apps: Sequence[App]) -> dict[int, Answer]:
     handlers: dict[int, Answer] = {}
     for app in apps:
         if isinstance(app, AnsweringApp):
-            for opcode, handler in app.answers.items():
-                if opcode in handlers:
-                    raise InternalError(
-                        f"OpenFlow app '{app.name}' cannot use opcode {opcode} for packet-in "
-                        "messages, because another app already uses that opcode"
-                    )
-                handlers[opcode] = handler
+            _add_handlers(handlers, app.answers, app.name)
     return handlers
+
+
+def _add_handlers(handlers: dict[int, Answer], added: Mapping[int, Answer], app_name: str) -> None:
+    for opcode, handler in added.items():
+        if opcode in handlers:
+            raise InternalError(
+                f"OpenFlow app '{app_name}' cannot use opcode {opcode} for packet-in "
+                "messages, because another app already uses that opcode"
+            )
+        handlers[opcode] = handler
 
 
 def punt(opcode: Opcode) -> Action:
@@ -184,7 +188,8 @@ def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
     The first action saves `opcode` and the table number in a register for the daemon. The second action
     resubmits the packet to the `punt` table, which applies the rate limit.
     """
-    return [load(PUNT_REASON, (table.id << 8) | opcode), resubmit(PUNT)]
+    table_and_opcode = (table.id << 8) | opcode
+    return [load(PUNT_REASON, table_and_opcode), resubmit(PUNT)]
 
 
 def send_in_share(tenant: str = "", meter: int = 0) -> Action:
@@ -199,7 +204,10 @@ def send_in_share(tenant: str = "", meter: int = 0) -> Action:
 
 def opcode_of(userdata: bytes) -> int | None:
     """Return the opcode of a packet-in, or None if the userdata does not come from vswitchctl."""
-    return userdata[1] if len(userdata) == 2 and userdata[0] == MAGIC else None
+    if len(userdata) != 2:  # `punt` writes two bytes.
+        return None
+    magic, opcode = userdata
+    return opcode if magic == MAGIC else None
 
 
 def continue_in(

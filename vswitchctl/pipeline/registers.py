@@ -59,88 +59,92 @@ class Bits:
         return ((1 << self.width) - 1) << self.offset
 
 
-NETWORK = Bits(REG[0], 0, 16, "network")
+NETWORK = Bits(REG[0], offset=0, width=16, name="network")
 """The ID of the packet's virtual network. It is also the VLAN ID on links between bridges."""
 
-OUT_PORT = Bits(REG[1], 0, 32, "out_port")
+OUT_PORT = Bits(REG[1], offset=0, width=32, name="out_port")
 """The OpenFlow port through which the packet will leave the bridge."""
 
-LEARN = Bits(REG[2], 0, 1, "learn")
+LEARN = Bits(REG[2], offset=0, width=1, name="learn")
 """This bit is set if the switch may learn the packet's source MAC address on the ingress port."""
 
-NO_FLOOD = Bits(REG[2], 1, 1, "no_flood")
+NO_FLOOD = Bits(REG[2], offset=1, width=1, name="no_flood")
 """This bit prevents the packet from being flooded, to avoid a loop.
 
 The bit is set if the packet arrived on a link outside the network's spanning tree.
 """
 
-FLOOD_PART = Bits(REG[2], 8, 8, "flood_part")
+FLOOD_PART = Bits(REG[2], offset=8, width=8, name="flood_part")
 """The index of the next batch of ports to flood the packet to.
 
 Flooding is split into batches if a network has too many ports for one OpenFlow flow.
 """
 
-MESH = Bits(REG[2], 16, 8, "mesh")
+MESH = Bits(REG[2], offset=16, width=8, name="mesh")
 """The ID of the tunnel mesh that the packet arrived from, or 0 if it did not come from a tunnel.
 
 The special value 0xFF means that the packet comes from or goes to the built-in DHCP and DNS service.
 """
 
-ZONE = Bits(REG[3], 0, 16, "zone")
+ZONE = Bits(REG[3], offset=0, width=16, name="zone")
 """The conntrack zone of the packet's ingress port, output port or NAT router."""
 
-DENIED = Bits(REG[3], 16, 1, "denied")
+DENIED = Bits(REG[3], offset=16, width=1, name="denied")
 """This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
 
-STATELESS_DENIED = Bits(REG[3], 17, 1, "stateless_denied")
+STATELESS_DENIED = Bits(REG[3], offset=17, width=1, name="stateless_denied")
 """This bit is set if a stateless rule denies the packet, and an interface in audit mode uses that rule."""
 
-ACL_SET = Bits(REG[4], 0, 32, "acl_set")
+ACL_SET = Bits(REG[4], offset=0, width=32, name="acl_set")
 """The ID of the set of ACLs that is attached to the packet's ingress or output port."""
 
-ROUTER = Bits(REG[7], 0, 32, "router")
+ROUTER = Bits(REG[7], offset=0, width=32, name="router")
 """The number of the router that handles the packet."""
 
-GATEWAY_WORDS = tuple(Bits(REG[12 + number], 0, 32, f"gateway{number}") for number in range(4))
+GATEWAY_WORDS = tuple(
+    Bits(REG[12 + number], offset=0, width=32, name=f"gateway{number}") for number in range(4)
+)
 """The four registers that hold the IP address of the packet's gateway, most significant word first.
 
 An IPv4 address uses only the first register.
 """
 
-NEXT_HOP_WORDS = tuple(Bits(REG[8 + number], 0, 32, f"next_hop{number}") for number in range(4))
+NEXT_HOP_WORDS = tuple(
+    Bits(REG[8 + number], offset=0, width=32, name=f"next_hop{number}") for number in range(4)
+)
 """These four registers hold the IP address whose MAC address is being looked up.
 
 The most significant 32 bits come first. An IPv4 address uses only the first register.
 """
 
-NEXT_HOP_MAC = Bits(REG[2], 2, 2, "next_hop_mac")
+NEXT_HOP_MAC = Bits(REG[2], offset=2, width=2, name="next_hop_mac")
 """Whether the next hop's MAC address is unknown (0), stale (1) or recently learned (2)."""
 
-ARP_LEARNED = Bits(REG[2], 4, 1, "arp_learned")
+ARP_LEARNED = Bits(REG[2], offset=4, width=1, name="arp_learned")
 """This bit is set after the switch has learned the sender's address from an ARP packet.
 
 An ARP packet passes through the `gateway` table twice. The bit makes the second pass skip the learning.
 """
 
-SCRATCH = Bits(METADATA, 0, 48, "scratch")
+SCRATCH = Bits(METADATA, offset=0, width=48, name="scratch")
 """Temporary storage, for example to swap two MAC addresses."""
 
-REJECTED = Bits(REG[5], 0, 1, "rejected")
+REJECTED = Bits(REG[5], offset=0, width=1, name="rejected")
 """This bit is set if an ACL rule rejects the packet. The sender then gets a TCP reset or an ICMP error."""
 
-FLOODED = Bits(REG[5], 1, 1, "flooded")
+FLOODED = Bits(REG[5], offset=1, width=1, name="flooded")
 """This bit is set if the packet is being flooded, so the output port may not be its destination."""
 
-TOO_LARGE = Bits(REG[5], 2, 1, "too_large")
+TOO_LARGE = Bits(REG[5], offset=2, width=1, name="too_large")
 """This bit is set if the packet exceeds the MTU of the network that it is routed to."""
 
-REMEMBERED = Bits(REG[5], 3, 2, "remembered")
+REMEMBERED = Bits(REG[5], offset=3, width=2, name="remembered")
 """These bits show whether the packet has a conntrack entry in the zone of its ingress port.
 
 The value is 0 for no entry, 1 for a newly created entry, and 2 for an existing entry.
 """
 
-ASKING = Bits(REG[5], 5, 1, "asking")
+ASKING = Bits(REG[5], offset=5, width=1, name="asking")
 """This bit marks a TCP probe with which the daemon tests the ACLs.
 
 Before the daemon restores a lost conntrack entry, it sends a probe to confirm that the connection is allowed.
@@ -148,43 +152,44 @@ Before the daemon restores a lost conntrack entry, it sends a probe to confirm t
 
 # These bits are set when a packet goes through conntrack a second time after NAT.
 # One bit is for outbound NAT, and the other is for inbound NAT.
-NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
-NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
+NAT_OUT_REPEATED = Bits(REG[5], offset=6, width=1, name="nat_out_repeated")
+NAT_IN_REPEATED = Bits(REG[5], offset=7, width=1, name="nat_in_repeated")
 
 
-ROUTED_DHCP = Bits(REG[5], 8, 1, "routed_dhcp")
+ROUTED_DHCP = Bits(REG[5], offset=8, width=1, name="routed_dhcp")
 """This bit is set if a DHCP message comes from or goes to a gateway, so that the ACLs apply to it."""
 
-DNS_NAME = Bits(REG[11], 1, 31, "dns_name")
+DNS_NAME = Bits(REG[11], offset=1, width=31, name="dns_name")
 """The number of the DNS name that allows the packet's destination, or 0.
 
 Only the outbound ACL stage uses it, so it shares its register with the last word of the next hop.
 """
 
-DNS_UNLABELLED = Bits(REG[5], 9, 1, "dns_unlabelled")
+DNS_UNLABELLED = Bits(REG[5], offset=9, width=1, name="dns_unlabelled")
 """This bit is set if `DNS_NAME` must still be stored in the label of the packet's connection."""
 
-DNS_LABELLED = Bits(REG[5], 10, 1, "dns_labelled")
+DNS_LABELLED = Bits(REG[5], offset=10, width=1, name="dns_labelled")
 """This bit is set if `DNS_NAME` comes from the label of the packet's connection."""
 
-# The name and the rule for which the switch is looking up the packet's destination.
-DNS_CANDIDATE = Bits(METADATA, 0, 31, SCRATCH.name)
-DNS_RULE = Bits(METADATA, 32, 16, SCRATCH.name)
+# While the switch checks whether the packet's destination belongs to a DNS name of an ACL rule, these bits
+# identify that name and that rule. They overwrite `SCRATCH`, and therefore share its name.
+DNS_CANDIDATE = Bits(METADATA, offset=0, width=31, name=SCRATCH.name)
+DNS_RULE = Bits(METADATA, offset=32, width=16, name=SCRATCH.name)
 
 
-NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
+NEXT_MTU = Bits(REG[5], offset=16, width=16, name="next_mtu")
 """The MTU of the network that the packet is routed to."""
 
-PUNT_REASON = Bits(REG[6], 0, 16, "punt_reason")
+PUNT_REASON = Bits(REG[6], offset=0, width=16, name="punt_reason")
 """The register bits that tell the daemon where a packet-in came from and why.
 
 The high byte is the OpenFlow table number, and the low byte is the reason code.
 """
 
-ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
+ROUTED_FROM = Bits(REG[6], offset=16, width=16, name="routed_from")
 """The ID of a routed packet's source network, or 0 if this bridge did not route the packet."""
 
-PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
+PUNT_RULE = Bits(METADATA, offset=0, width=64, name=SCRATCH.name)
 """The cookie of the ACL rule that sent a packet to the daemon for logging.
 
 The cookie is stored in the OpenFlow metadata field, so it overwrites `SCRATCH`.

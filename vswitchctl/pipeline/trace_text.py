@@ -2,6 +2,21 @@
 
 The parser skips unknown lines, because other versions may print more details. An unknown action is different,
 because it could send the packet anywhere, so `find_unknown_action` reveals it.
+
+A trace has a numbered line for each flow that matched, followed by the flow's actions and by remarks:
+
+    Flow: tcp,in_port=1,...
+
+    bridge("br0")
+    -------------
+     0. in_port=1, priority 100, cookie 0x76...
+        goto_table:10
+    10. priority 0, cookie 0x76...
+        output:NXM_NX_REG1[]
+         -> output port is 2
+
+    Final flow: unchanged
+    Datapath actions: 3
 """
 
 from __future__ import annotations
@@ -29,7 +44,7 @@ _RULE = re.compile(
     r"(?:(?P<miss>No match)\.|(?:(?P<match>.*), )?priority (?P<priority>\d+)"
     r"(?:, cookie (?P<cookie>0x[0-9a-f]+))?)"
 )
-_BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
+_BRIDGE = re.compile(r'^(?P<indent> *)bridge\("(?P<name>[^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
 _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
 _TUNNEL_ID = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
@@ -78,9 +93,13 @@ class TraceStep(NamedTuple):
 def find_unknown_action(step: TraceStep) -> str:
     """Return an action after which the packet cannot be followed, such as NORMAL or group:1, or ''."""
     for action in step.actions:
-        if _KNOWN_ACTION.match(action) or not _ACTION.fullmatch(action):
+        if _KNOWN_ACTION.match(action):
             continue
-        if not is_ours(step.cookie) or (step.table, action) not in _OWN_EXITS:
+        is_remark = not _ACTION.fullmatch(action)
+        if is_remark:
+            continue
+        is_own_exit = is_ours(step.cookie) and (step.table, action) in _OWN_EXITS
+        if not is_own_exit:
             return action
     return ""
 
@@ -146,6 +165,14 @@ class Traced:
     mirror_port: str = ""
 
 
+class _ForkPoint(NamedTuple):
+    """A `Fork` without its packet, which appears only later in the trace."""
+
+    bridge: str
+    table: int
+    step: int
+
+
 @dataclass
 class _BridgeState:
     """The state of the parser while it reads one bridge's section of `ofproto/trace` output.
@@ -172,12 +199,12 @@ class _TraceParser:
     steps: list[TraceStep] = field(default_factory=list)
     actions: list[list[str]] = field(default_factory=list)
     outputs: list[Output] = field(default_factory=list)
-    forks: list[tuple[str, int, int]] = field(default_factory=list)
-    """The bridge, the table and the step of each `Fork`. Its packet appears later in the trace."""
+    forks: list[_ForkPoint] = field(default_factory=list)
     levels: list[_BridgeState] = field(default_factory=list)
     open_length_check: tuple[int, int] | None = None
     """The indentation and the maximum length of the length check whose outcomes are being read."""
     is_oversized: bool = False
+    """True while the lines describe the outcome of that check for an oversized packet."""
     measured: LengthCheck | None = None
     # These are the indentations at which the skipped lines of a side table or a mirror table began, if any.
     side_table_column: int | None = None
@@ -190,7 +217,7 @@ class _TraceParser:
             return
         bridge = _BRIDGE.match(line)
         if bridge:
-            self._enter_bridge(len(bridge[1]), bridge[2])
+            self._enter_bridge(len(bridge["indent"]), bridge["name"])
         elif self.levels and text.strip("-"):  # Skip empty lines and the underline of a bridge's name.
             self._leave_bridges(indent)
             rule = _RULE.match(line)
@@ -244,9 +271,10 @@ class _TraceParser:
             if indent < column:
                 self.open_length_check = None
                 self.is_oversized = False
-            elif rule and not self.is_oversized:
+            elif rule and not self.is_oversized:  # The first lookup after the check begins the outcome.
                 self.is_oversized = True
-                if len(self.levels) == 1:
+                is_on_first_bridge = len(self.levels) == 1
+                if is_on_first_bridge:
                     self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule["table"]))
         return self.is_oversized
 
@@ -277,36 +305,53 @@ class _TraceParser:
         self.actions.append([])
 
     def _read_action(self, text: str, indent: int) -> None:
-        level = self.levels[-1]
-        # Lines that start with "->" have one extra space of indentation, so subtract it.
+        """Read an action, or a remark about its result, which starts with "->"."""
         is_remark = text.startswith("->")
-        if is_remark:
-            indent -= 1
+        action_indent = indent - 1 if is_remark else indent  # A remark is indented by one more space.
+        step = self._find_owning_step(action_indent)
+        self._record_fork_or_output(text, step)
+        self._track_vlan_and_tunnel(text)
+        if not is_remark and step >= 0:
+            self._record_action(text, step)
+
+    def _find_owning_step(self, indent: int) -> int:
+        """Return the index of the step whose actions have this indentation, or -1 before the first step."""
+        level = self.levels[-1]
         if level.awaits_first_action:
             level.step_by_indent[indent] = level.step
             level.awaits_first_action = False
-        step = level.step_by_indent.get(indent, level.step)
+        return level.step_by_indent.get(indent, level.step)
+
+    def _record_fork_or_output(self, text: str, step: int) -> None:
+        level = self.levels[-1]
         fork = _FORK.search(text)
         if fork:
-            self.forks.append((level.bridge, int(fork[1]), step))
+            self.forks.append(_ForkPoint(level.bridge, table=int(fork[1]), step=step))
         output = _OUTPUT.search(text)
         if output:
-            self.outputs.append(Output(level.bridge, int(output[1]), level.vid, step, level.vni))
+            port = int(output[1])
+            self.outputs.append(Output(level.bridge, port, vid=level.vid, step=step, vni=level.vni))
         elif text.upper() == "IN_PORT":
-            self.outputs.append(Output(level.bridge, self.in_port, level.vid, step))
+            self.outputs.append(Output(level.bridge, self.in_port, vid=level.vid, step=step))
+
+    def _track_vlan_and_tunnel(self, text: str) -> None:
+        level = self.levels[-1]
         tag = _TAG.match(text)
         tunnel_id = _TUNNEL_ID.match(text)
         if tag:
-            level.vid = int(tag[1]) & 0xFFF
+            level.vid = int(tag[1]) & 0xFFF  # The next higher bit only says that a tag is present.
         elif tunnel_id:
-            level.vni = int(tunnel_id[1], 0)
+            level.vni = int(tunnel_id[1], base=0)
         elif text == "pop_vlan":
             level.vid = None
-        executed = self.actions[step] if step >= 0 else []
+
+    def _record_action(self, text: str, step: int) -> None:
+        executed = self.actions[step]
         # Ignore a `drop` line directly after a ct action, because the packet is not really dropped.
-        is_false_drop = text == "drop" and executed and executed[-1].startswith("ct(")
-        if not is_remark and not is_false_drop:
-            executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
+        if text == "drop" and executed and executed[-1].startswith("ct("):
+            return
+        # Shorten the names of fields, for example from NXM_NX_REG1 to reg1.
+        executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
 def _is_lookup_in(rule: re.Match[str] | None, table_ids: frozenset[int]) -> bool:
@@ -326,8 +371,7 @@ def parse_trace(text: str) -> Traced:
     The result records where the packet resumes after conntrack, but not the steps that follow. Raises
     ValueError if the text is not a trace.
     """
-    # The headings and the contents of the later sections alternate in `rest`.
-    first_section, *rest = _SECTION.split(f"\n{text}")
+    first_section, *later_sections = _SECTION.split(f"\n{text}")
     flow = _text_after("Flow: ", first_section)
     if flow is None:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
@@ -337,16 +381,7 @@ def parse_trace(text: str) -> Traced:
     for line in lookups.split("\n"):
         reader.read_line(line)
     final = _text_after("Final flow: ", first_section) or "unchanged"
-    # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
-    branches = [
-        _text_after("Flow: ", branch) or flow
-        for heading, branch in zip(rest[::2], rest[1::2], strict=False)
-        if "recirc" in heading
-    ]
-    forks = [
-        Fork(bridge, table, branch, step)
-        for (bridge, table, step), branch in zip(reader.forks, branches, strict=False)
-    ]
+    forks = _complete_forks(reader.forks, later_sections, flow)
     steps = [
         step._replace(actions=tuple(actions))
         for step, actions in zip(reader.steps, reader.actions, strict=True)
@@ -363,6 +398,21 @@ def parse_trace(text: str) -> Traced:
         measured=reader.measured,
         mirror_port=mirror[1] if mirror else "",
     )
+
+
+def _complete_forks(points: list[_ForkPoint], sections: list[str], original_flow: str) -> list[Fork]:
+    """Add the packet to each fork. In `sections`, the headings and the contents alternate."""
+    headings = sections[::2]
+    contents = sections[1::2]
+    resumed_flows = []
+    for heading, content in zip(headings, contents, strict=False):
+        if "recirc" in heading:
+            resumed_flows.append(_text_after("Flow: ", content) or original_flow)
+    # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
+    return [
+        Fork(bridge=point.bridge, table=point.table, flow=flow, step=point.step)
+        for point, flow in zip(points, resumed_flows, strict=False)
+    ]
 
 
 def _text_after(word: str, text: str) -> str | None:
@@ -399,7 +449,7 @@ def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
             continue
         if name.startswith(("reg", "xreg", "metadata")) and not registers:
             continue
-        if name in _ND_OPTIONS and not value.strip("0:"):
+        if name in _ND_OPTIONS and not value.strip("0:"):  # The address consists of zeroes.
             continue
         if "icmp6" in words and name in ("icmp_type", "icmp_code"):
             # A trace prints ICMPv6 fields with their ICMPv4 names, but refuses these names as input.

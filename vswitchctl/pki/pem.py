@@ -59,9 +59,9 @@ def issue(ca: str, ca_key: str, host_key: str, host: str, names: Iterable[str]) 
         raise UserError(f"host '{host}' sent an invalid public key") from error
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise UserError(f"host '{host}' sent a public key that does not use the curve P-256")
-    all_names = dict.fromkeys((host, *names, *authority.LOOPBACK_NAMES))
+    unique_names = dict.fromkeys((host, *names, *authority.LOOPBACK_NAMES))
     days = authority.HOST_CERTIFICATE_DAYS
-    certificate = authority.sign_certificate(load(ca), _load_key(ca_key), key, host, all_names, days)
+    certificate = authority.sign_certificate(load(ca), _load_key(ca_key), key, host, unique_names, days)
     return certificate.public_bytes(PEM).decode()
 
 
@@ -108,10 +108,10 @@ def check_identity(identity: str, host: str) -> None:
     certificate = load(identity)
     try:
         is_valid = (
-            normalize(identity) == identity
+            normalize(identity) == identity  # The text contains nothing but the certificate.
             and certificate.subject == _identity_name(host)
             and [extension.value for extension in certificate.extensions] == [_NOT_A_CA]
-            and is_issued_by(identity, identity)
+            and is_issued_by(identity, ca=identity)  # It is self-signed.
         )
     except _DAMAGED:
         is_valid = False
@@ -165,6 +165,7 @@ def have_same_content(bundle: str, other: str) -> bool:
 
 
 def _signed_parts(bundle: str) -> list[bytes]:
+    """Return each certificate of a bundle without its signature."""
     certificates = x509.load_pem_x509_certificates(bundle.encode())
     return [certificate.tbs_certificate_bytes for certificate in certificates]
 
@@ -183,7 +184,7 @@ def _identity_name(host: str) -> x509.Name:
 
 
 def _load_key(key: str) -> authority.Key:
-    private_key = serialization.load_pem_private_key(key.encode(), None)
+    private_key = serialization.load_pem_private_key(key.encode(), password=None)
     if not isinstance(private_key, ec.EllipticCurvePrivateKey):
         raise UserError("a private key is not an elliptic curve key")
     return private_key

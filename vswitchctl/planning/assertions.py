@@ -31,51 +31,60 @@ def assertion_issues(
     An assertion that already fails in the same way must not block the changes that repair it step by step.
     `is_valid` is false if the topology keeps a stored error, so that its behaviour is unknown.
     """
-    invalid = dict.fromkeys(list_assertions(topology.expect), INVALID_TOPOLOGY)
-    outcomes = decide_assertions(topology) if is_valid else invalid
+    before = stored.topology
+    if is_valid:
+        outcomes = decide_assertions(topology)
+    else:
+        outcomes = dict.fromkeys(list_assertions(topology.expect), INVALID_TOPOLOGY)
     failed = {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}
     if failed:
-        former = decide_stored_assertions(stored.topology)
-        tolerated = {(entry.text, outcome.status) for entry, outcome in former.items()}
+        former_outcomes = decide_stored_assertions(before)
+        former_statuses = {(placed.text, outcome.status) for placed, outcome in former_outcomes.items()}
         is_restored = is_rollback()
         for placed, outcome in failed.items():
             issue = assertion_issue(placed, outcome, sources)
-            is_tolerated = is_restored or (placed.text, outcome.status) in tolerated
-            yield issue._replace(severity="warning") if is_tolerated else issue
-    if is_valid and stored.topology.expect and topology.expect is not stored.topology.expect:
-        yield from _dropped_assertion_warnings(topology, sources, stored.topology)
-    if is_valid and outcomes and topology.groups != stored.topology.groups:
+            failed_before = (placed.text, outcome.status) in former_statuses
+            yield issue._replace(severity="warning") if is_restored or failed_before else issue
+    if not is_valid:
+        return
+    if before.expect and topology.expect is not before.expect:
+        yield from _dropped_assertion_warnings(topology, sources, before)
+    if outcomes and topology.groups != before.groups:
         holding = [placed for placed, outcome in outcomes.items() if outcome.status == "holds"]
-        yield from _edited_group_warnings(topology, sources, stored.topology, holding)
+        yield from _edited_group_warnings(topology, sources, before, holding)
 
 
 def _edited_group_warnings(
     topology: Topology, sources: Mapping[str, str], before: Topology, holding: list[PlacedAssertion]
 ) -> Iterator[Issue]:
-    """Warn about each stored assertion that holds only because the change has edited its group."""
-    edited = {name for name, group in before.groups.items() if topology.groups.get(name) != group}
-    stored = {placed.text for placed in list_assertions(before.expect)}
+    """Warn about each stored assertion that holds only because the change has edited its group.
 
-    def with_former_group(selector: Selector) -> Selector:
-        return (
-            selector.model_copy(update={"group": f"former {selector.group}"})
-            if selector.group in edited
-            else selector
-        )
-
-    # Check each assertion again with the old members, which are added as groups named "former NAME".
-    groups = {**topology.groups, **{f"former {name}": before.groups[name] for name in edited}}
+    To find them, check each assertion again with the old members, as a group named "former NAME".
+    """
+    edited_groups = {name for name, group in before.groups.items() if topology.groups.get(name) != group}
+    former_groups = {f"former {name}": before.groups[name] for name in edited_groups}
+    all_groups = {**topology.groups, **former_groups}
+    stored_texts = {placed.text for placed in list_assertions(before.expect)}
     for placed in holding:
-        if placed.text not in stored:
+        if placed.text not in stored_texts:
             continue
-        sides = {key: with_former_group(getattr(placed.assertion, key)) for key in ("from", "to")}
-        former = placed.assertion.model_copy(update=sides)
-        if former == placed.assertion:
+        with_old_members = _with_former_groups(placed, edited_groups)
+        if with_old_members.assertion == placed.assertion:  # It names no edited group.
             continue
-        variant = _with_only_assertions(topology, [placed._replace(assertion=former)])
-        for _, reason in _find_broken(variant.model_copy(update={"groups": groups}), sources):
+        variant = _with_only_assertions(topology, [with_old_members])
+        for _, reason in _find_broken(variant.model_copy(update={"groups": all_groups}), sources):
             message = f"the assertion '{placed.text}' holds only because its group changes: {reason}"
             yield Issue((), message, severity="warning")
+
+
+def _with_former_groups(placed: PlacedAssertion, edited_groups: set[str]) -> PlacedAssertion:
+    """Return a copy of an assertion that names the group "former NAME" in place of each edited group."""
+    replacements: dict[str, Selector] = {}
+    for key in ("from", "to"):
+        selector: Selector = getattr(placed.assertion, key)
+        if selector.group in edited_groups:
+            replacements[key] = selector.model_copy(update={"group": f"former {selector.group}"})
+    return placed._replace(assertion=placed.assertion.model_copy(update=replacements))
 
 
 def _dropped_assertion_warnings(
@@ -106,7 +115,8 @@ def _applies(placed: PlacedAssertion, topology: Topology) -> bool:
 
 
 def _with_only_assertions(topology: Topology, assertions: list[PlacedAssertion]) -> Topology:
-    lists: dict[str, object] = {
-        kind: tuple(entry.assertion for entry in assertions if entry.kind == kind) for kind in ASSERTION_KINDS
-    }
+    """Return a copy of a topology whose `expect` section contains nothing but the given assertions."""
+    lists: dict[str, object] = {}
+    for kind in ASSERTION_KINDS:
+        lists[kind] = tuple(placed.assertion for placed in assertions if placed.kind == kind)
     return topology.model_copy(update={"expect": Expect().model_copy(update=lists)})

@@ -66,31 +66,34 @@ def _allocate(
     check_claims(topology, home, claims)
     travelling = travelling_numbers(before)
     freed = [_relevant_part(record, topology.name) for record in all_freed]
-    # `held` has the numbers of each kind that must not be given to a new owner.
-    held = defaultdict[str, set[int]](set)
-    for kind, value in chain(travelling, *(record.owners for record in freed)):
-        held[kind].add(value)
-    held["zone"].update(nic.zone for nics in members.values() for nic in nics)
-    held["meter"].update(nic.meter for nic in members.get(topology.name, ()))
+    held = _held_numbers(topology.name, travelling, freed, members)
     # An object that passes to another tenant is a new owner, although it has the same name.
     passed_networks = _with_new_tenant(_network_tenants(before.topology), _network_tenants(topology))
     passed_endpoints = _with_new_tenant(_endpoint_tenants(before.topology), _endpoint_tenants(topology))
 
-    def kept(kind: str, numbers: Mapping[str, int], given_up: set[str]) -> dict[str, int]:
+    def keep_or_hold(kind: str, numbers: Mapping[str, int], given_up: set[str]) -> dict[str, int]:
         """Return the numbers that objects keep or get back, and add the numbers of `given_up` to `held`."""
         held[kind].update(numbers[name] for name in given_up if name in numbers)
-        current = {name: number for name, number in numbers.items() if name not in given_up}
-        return _returning_networks(topology, kind, freed, set(numbers.values())) | current
+        kept = {name: number for name, number in numbers.items() if name not in given_up}
+        returned = _returning_networks(topology, kind, freed, used=set(numbers.values()))
+        return returned | kept
 
     moved = _moved_with_shared_zone(before, topology)
     try:
-        tags = allocate_tags(topology, kept("tag", before.tags, passed_networks), held["tag"])
-        vnis = allocate_vnis(topology, kept("vni", before.vnis, passed_networks), claims.vnis(), held["vni"])
-        kept_zones = kept("zone", before.zones, passed_endpoints | moved) | _renamed_routers(before, topology)
+        kept_tags = keep_or_hold("tag", before.tags, given_up=passed_networks)
+        tags = allocate_tags(topology, kept_tags, held["tag"])
+
+        kept_vnis = keep_or_hold("vni", before.vnis, given_up=passed_networks)
+        vnis = allocate_vnis(topology, kept_vnis, claims.vnis(), held["vni"])
+
+        kept_zones = keep_or_hold("zone", before.zones, given_up=passed_endpoints | moved)
+        kept_zones |= _renamed_routers(before, topology)
         zones = allocate_zones(topology, kept_zones, claims.zones(), held["zone"], home)
-        meters = allocate_meters(topology, kept("meter", before.meters, passed_endpoints), held["meter"])
+
+        kept_meters = keep_or_hold("meter", before.meters, given_up=passed_endpoints)
+        meters = allocate_meters(topology, kept_meters, held["meter"])
     except NoNumberLeft as error:
-        if not travelling and not freed:
+        if not travelling and not freed:  # No number is held for a lagging host.
             raise
         raise NoNumberLeft(error.message, f"{error.remedy}. {_explain_held_numbers(freed)}") from error
     owners = travelling_numbers(Stored(topology, 0, tags, zones=zones, vnis=vnis))
@@ -103,6 +106,22 @@ def _allocate(
         freed={number: owner for number, owner in travelling.items() if owners.get(number) != owner},
         warnings=tuple(dict.fromkeys(_reuse_warnings(topology.name, travelling, owners, freed))),
     )
+
+
+def _held_numbers(
+    topology: str, travelling: Owners, freed: Iterable[Freed], members: Mapping[str, tuple[JoinedNic, ...]]
+) -> defaultdict[str, set[int]]:
+    """Return the numbers of each kind that must not be given to a new owner.
+
+    `members` has the NICs that have joined the networks of each topology.
+    """
+    held = defaultdict[str, set[int]](set)
+    for kind, value in chain(travelling, *(record.owners for record in freed)):
+        held[kind].add(value)
+    for nics in members.values():
+        held["zone"].update(nic.zone for nic in nics)
+    held["meter"].update(nic.meter for nic in members.get(topology, ()))
+    return held
 
 
 def _relevant_part(record: Freed, topology: str) -> Freed:
@@ -135,11 +154,12 @@ def _moved_with_shared_zone(before: Stored, topology: Topology) -> set[str]:
     """
     former_hosts = zone_users(before.topology)
     user_counts = Counter(before.zones.values())
-    return {
-        user
-        for user, host in zone_users(topology).items()
-        if former_hosts.get(user, host) != host and user_counts[before.zones.get(user, 0)] > 1
-    }
+    moved = set()
+    for user, host in zone_users(topology).items():
+        has_moved = user in former_hosts and former_hosts[user] != host
+        if has_moved and user_counts[before.zones.get(user, 0)] > 1:
+            moved.add(user)
+    return moved
 
 
 def _renamed_routers(before: Stored, topology: Topology) -> dict[str, int]:
@@ -148,7 +168,9 @@ def _renamed_routers(before: Stored, topology: Topology) -> dict[str, int]:
     added = [Section.ROUTERS.id(name) for name in topology.routers if name not in old.routers]
     removed = [Section.ROUTERS.id(name) for name in old.routers if name not in topology.routers]
     zones: dict[str, int] = {}
-    for former in filter(before.zones.__contains__, removed):
+    for former in removed:
+        if former not in before.zones:
+            continue
         for router in added:
             if holder_of(topology, router).renames(holder_of(old, former)):
                 zones.setdefault(router, before.zones[former])
@@ -166,9 +188,13 @@ def _returning_networks(
             if number.kind == kind and number.value not in used:
                 owners[number.value].add((record.topology, owner))
     # A number can be given back only if it had exactly one former owner.
-    numbers = {users.pop(): value for value, users in owners.items() if len(users) == 1}
-    keys = {name: (topology.name, describe_network(topology, name)) for name in topology.networks}
-    return {name: numbers[key] for name, key in keys.items() if key in numbers}
+    number_by_owner = {users.pop(): value for value, users in owners.items() if len(users) == 1}
+    returned = {}
+    for name in topology.networks:
+        network_as_owner = (topology.name, describe_network(topology, name))
+        if network_as_owner in number_by_owner:
+            returned[name] = number_by_owner[network_as_owner]
+    return returned
 
 
 def _explain_held_numbers(freed: Iterable[Freed]) -> str:

@@ -63,6 +63,7 @@ from vswitchctl.planning.vm_protection import (
 )
 from vswitchctl.reconcile.flow_dry_run import check_flows_supported
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.host_state import Compile
 from vswitchctl.runtime.memo import Latest, Steady, same
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.layout_and_policy import without_policy
@@ -87,12 +88,14 @@ class _LiveReadTracker:
     def __init__(self) -> None:
         self.was_read = False
 
-    def read(self, function: Callable[P, T]) -> Callable[P, T]:
-        def noted(*args: P.args, **kwargs: P.kwargs) -> T:
+    def track(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Wrap a function that reads live data, so that calling it sets `was_read`."""
+
+        def tracked(*args: P.args, **kwargs: P.kwargs) -> T:
             self.was_read = True
             return function(*args, **kwargs)
 
-        return noted
+        return tracked
 
 
 def _with_new_vm_addresses(proposal: Proposal) -> Stored:
@@ -210,7 +213,7 @@ class Planner:
         declared = self._written_part(proposal)
         with self._holding_the_loop():
             host, desired = self._desired(candidate, declared, intent)
-            view = self._view(candidate, desired, host, flows=flows)
+            view = self._build_view(candidate, desired, host, flows=flows)
         if impact:
             view = with_budgets(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
@@ -267,44 +270,32 @@ class Planner:
             host = self._read_host()
             refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
             self._refuse(candidate, intent, host)
-            compile_host = (
-                preview.detach_compiler(Compiler(self._apps), host.ovs, host.netlink)
-                if acts_for_viewer()
-                else partial(preview.compile, planned=declared.name)
-            )
+            compile_host: Compile
+            if acts_for_viewer():  # The loop resumes during the compilation, so do not use its compiler.
+                compile_host = preview.detach_compiler(Compiler(self._apps), host.ovs, host.netlink)
+            else:
+                compile_host = partial(preview.compile, planned=declared.name)
         compiled = compile_candidate(self._loop, compile_host, candidate, host.ovs, host.netlink)
         desired = filter_topology_flows(compiled, declared.name)
         with self._loop.paused():
             check_flows_supported(self._loop, candidate, desired, host.ovs)
         return host, desired
 
-    def _view(
+    def _build_view(
         self, candidate: Stored, desired: DesiredState, host: _HostSnapshot, *, flows: bool
     ) -> PlanView:
-        topology = candidate.topology
-        local_topology = self._local_part(topology, candidate)
+        """Describe the changes and warnings for this host, including those of the features."""
         uris = () if self._loop.domains is None else self._loop.domains.uris
         plan = HostPlan(
             candidate, desired, self._loop.host, self._domains(), uris, self._loop.snapshot().settings
         )
-        resources = [hooks.plan_apply(plan) for hooks in self._features]
-        changes = [change for resource in resources for change in resource.changes]
-        planned_entities = {change.entity for change in changes}
-        pending_warnings = (
-            WarningView(code="pending", entity=owner.entity, message=reason)
-            for owner, reason in desired.pending.items()
-            if owner.topology == topology.name and owner.entity not in planned_entities
-        )
-        warnings = (
-            *topology_warnings(topology, local_topology, host.netlink, host.facts),
-            *unreachable_address_warnings(local_topology, host.netlink, host.ovs),
-            *(
-                WarningView(code="external-bridge", entity=entity, message=text)
-                for entity, text in external_bridges(topology)
-            ),
-            *(warning for hooks in self._features for warning in hooks.host_warnings(plan)),
-            *pending_warnings,
-        )
+        feature_plans = [hooks.plan_apply(plan) for hooks in self._features]
+        feature_changes = [change for feature_plan in feature_plans for change in feature_plan.changes]
+        planned_entities = {change.entity for change in feature_changes}
+        warnings = self._host_warnings(candidate, host, plan)
+        for owner, reason in desired.pending.items():
+            if owner.topology == candidate.topology.name and owner.entity not in planned_entities:
+                warnings.append(WarningView(code="pending", entity=owner.entity, message=reason))
         view = build_host_plan(
             self._loop,
             candidate,
@@ -312,12 +303,23 @@ class Planner:
             host.netlink,
             host.ovs,
             flows=flows,
-            warnings=warnings,
+            warnings=tuple(warnings),
             vms=host.facts.vms,
         )
-        for resource in resources:
-            view = view.with_warnings(*resource.warnings)
-        return view.model_copy(update={"changes": (*view.changes, *changes)})
+        for feature_plan in feature_plans:
+            view = view.with_warnings(*feature_plan.warnings)
+        return view.model_copy(update={"changes": (*view.changes, *feature_changes)})
+
+    def _host_warnings(self, candidate: Stored, host: _HostSnapshot, plan: HostPlan) -> list[WarningView]:
+        topology = candidate.topology
+        local_topology = self._local_part(topology, candidate)
+        warnings = list(topology_warnings(topology, local_topology, host.netlink, host.facts))
+        warnings += unreachable_address_warnings(local_topology, host.netlink, host.ovs)
+        for entity, text in external_bridges(topology):
+            warnings.append(WarningView(code="external-bridge", entity=entity, message=text))
+        for hooks in self._features:
+            warnings += hooks.host_warnings(plan)
+        return warnings
 
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
@@ -362,6 +364,7 @@ class Planner:
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = without_policy(candidate.topology), without_policy(candidate.declared)
+        # These are all inputs of the checks below, apart from the live data.
         examined = (*layouts, candidate.home, *host, *others)
         if same(self._accepted, examined):
             return
@@ -375,8 +378,8 @@ class Planner:
         uplinks = list_kernel_uplinks(local_topology, facts)
         underlay = self._new_underlay(candidate, ovs, facts)
         devices = self._loop.netlink
-        refuse_ingress_qdisc_loss(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
-        refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
+        refuse_ingress_qdisc_loss(local_topology, ovs, live_reads.track(devices.ingress_filtered), underlay)
+        refuse_used_uplinks(candidate, uplinks, ovs, live_reads.track(devices.uses), facts.moved)
         stored = intent.get(candidate.topology.name)
         check = HostCheck(
             topology=local_topology,
@@ -384,11 +387,11 @@ class Planner:
             stored=None if stored is None else stored.topology,
             facts=facts,
             ovs=ovs,
-            read_qdiscs=live_reads.read(devices.qdiscs),
-            read_speeds=live_reads.read(devices.speeds),
+            read_qdiscs=live_reads.track(devices.qdiscs),
+            read_speeds=live_reads.track(devices.speeds),
             read_ovs_version=lambda: self._loop.ovs.version,
             read_max_meters=partial(self._read_max_meter_id, ovs, live_reads),
-            read_host_network=live_reads.read(read_host_network),
+            read_host_network=live_reads.track(read_host_network),
         )
         for hooks in self._features:
             hooks.refuse_on_host(check)
@@ -401,7 +404,9 @@ class Planner:
         if settings is None or not settings.underlay or settings.underlay in ovs.names:
             return None
         ends, _ = compile_tunnel_ends_and_uplinks(candidate.topology, facts, candidate.home)
-        return (self._loop.host, ends.device) if ends is not None and ends.udp_ports else None
+        if ends is None or not ends.udp_ports:
+            return None
+        return self._loop.host, ends.device
 
     def _read_max_meter_id(self, ovs: ObservedOvs, live_reads: _LiveReadTracker, kind: str) -> int | None:
         """Return the highest meter ID that a datapath type supports, or None if it is not known yet.

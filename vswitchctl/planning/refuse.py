@@ -36,19 +36,11 @@ def refuse_conflicts(
     """
     topology = candidate.declared
     others = {name: stored for name, stored in intent.items() if name != topology.name}
-    # This maps (host, resource) to the name of the other topology that claims it.
-    taken = {}
-    for name, stored in others.items():
-        for place, resource, _ in claims(stored.declared):
-            taken[place or stored.home, resource] = name
+    taken = _exclusive_users(others)
     # The tunnels of several topologies may share an underlay device, but nothing else may use that device.
-    underlay_users = {}
-    for stored in (*others.values(), candidate):
-        for claimed in underlay_claims(stored.topology):
-            underlay_users[claimed.host, claimed.what] = stored.topology.name
+    any_use = taken | _underlay_users([*others.values(), candidate])
     problems = list[str]()
     conflicts = defaultdict[str, list[str]](list)
-    any_use = taken | underlay_users
     # Pair each claim with the existing uses that would conflict with it.
     wanted = [
         # Check the NICs of VMs only if other topologies have reserved resources that could conflict.
@@ -56,9 +48,9 @@ def refuse_conflicts(
         *((claimed, taken) for claimed in underlay_claims(topology)),
     ]
     for (place, claim, entity), users in wanted:
-        kind, _, name = claim.partition(":")
-        if (place or candidate.home, claim) in users:
-            user = users[place or candidate.home, claim]
+        kind, _, name = claim.partition(":")  # A claim looks like 'dev:br0' or 'netns:web'.
+        user = users.get((place or candidate.home, claim))
+        if user is not None:
             if kind == "libvirt":
                 problems.append(
                     f"topology '{user}' already uses the libvirt network '{name}'. To choose another "
@@ -73,13 +65,36 @@ def refuse_conflicts(
                 problems += _ownership_problems(topology, kind, name, entity, netlink, ovs)
     problems += [f"topology '{owner}' already uses {join_first(names)}" for owner, names in conflicts.items()]
     if problems:
-        remedy = "rename the nodes, or remove the devices or topologies that use the same names"
-        if any(name.startswith(DEFAULT_PREFIX) for names in conflicts.values() for name in names):
-            remedy += (
-                ". A node with 'hosts: all' generates its bridge names from a prefix. To change those "
-                "names, set 'bridge_prefix' on that node, for example 'bridge_prefix: lab-'"
-            )
-        raise Conflict(join_first(problems, "; "), remedy)
+        contested_names = [name for names in conflicts.values() for name in names]
+        raise Conflict(join_first(problems, "; "), _conflict_remedy(contested_names))
+
+
+def _exclusive_users(topologies: Mapping[str, Stored]) -> dict[tuple[str, str], str]:
+    """Map each pair (host, claim) to the name of the topology that needs that resource for itself."""
+    users: dict[tuple[str, str], str] = {}
+    for name, stored in topologies.items():
+        for place, claim, _ in claims(stored.declared):
+            users[place or stored.home, claim] = name
+    return users
+
+
+def _underlay_users(topologies: Sequence[Stored]) -> dict[tuple[str, str], str]:
+    """Map each pair (host, claim) of an underlay device to the name of a topology whose tunnels use it."""
+    users: dict[tuple[str, str], str] = {}
+    for stored in topologies:
+        for claimed in underlay_claims(stored.topology):
+            users[claimed.host, claimed.what] = stored.topology.name
+    return users
+
+
+def _conflict_remedy(contested_names: Sequence[str]) -> str:
+    remedy = "rename the nodes, or remove the devices or topologies that use the same names"
+    if any(name.startswith(DEFAULT_PREFIX) for name in contested_names):
+        remedy += (
+            ". A node with 'hosts: all' generates its bridge names from a prefix. To change those "
+            "names, set 'bridge_prefix' on that node, for example 'bridge_prefix: lab-'"
+        )
+    return remedy
 
 
 def _ownership_problems(
@@ -94,7 +109,7 @@ def _ownership_problems(
                 "other software manages"
             )
     elif node is None or isinstance(node, Uplink):  # Uplinks and tunnels use existing NICs.
-        if name in ovs.names and ovs.names[name] is None:
+        if name in ovs.names and ovs.names[name] is None:  # The port exists, but has no owner.
             bridge = ovs.foreign_ports.get(name, "").partition(" ")[0]
             problem = (
                 f"{entity}: device '{name}' is already a port of a bridge that vswitchctl does not manage"
@@ -171,9 +186,12 @@ def refuse_duplicate_nics(topology: Topology, intent: Intent, vms: VmFacts) -> N
             for mac in node.nics:
                 vm = vms.vif(VifKey(node.domain, mac)).vm
                 path = f"{declared.name}/interfaces/{name}:{mac}"
-                if vm and seen.setdefault((vm, mac), path) != path:
+                if not vm:
+                    continue
+                first_path = seen.setdefault((vm, mac), path)
+                if first_path != path:
                     raise Conflict(
-                        f"interface {path} is the same NIC as interface {seen[vm, mac]}",
+                        f"interface {path} is the same NIC as interface {first_path}",
                         "declare each NIC of a VM only once",
                     )
 
@@ -202,35 +220,37 @@ def topology_warnings(
 
     `here` is the part of the topology that is on this host.
     """
-    warnings = []
+    warnings = [*_missing_device_warnings(here, netlink), *_vm_mtu_warnings(topology, facts.vms)]
+    for problem, _ in _find_wrong_checksums(here, facts):
+        warnings.append(WarningView(code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY))
+    return tuple(warnings)
+
+
+def _missing_device_warnings(here: Topology, netlink: ObservedNetlink) -> Iterator[WarningView]:
     for name, node in here.nodes.items():
         if isinstance(node, Namespace) and node.external and name not in netlink.foreign_namespaces:
-            warnings.append(
-                WarningView(
-                    code="device-missing",
-                    entity=f"nodes/{name}",
-                    message=f"no other program has created namespace '{name}' yet, so the node stays pending",
-                    remedy=f"to name the namespace of a process, run: ip netns attach {name} PID",
-                )
+            yield WarningView(
+                code="device-missing",
+                entity=f"nodes/{name}",
+                message=f"no other program has created namespace '{name}' yet, so the node stays pending",
+                remedy=f"to name the namespace of a process, run: ip netns attach {name} PID",
             )
-        nics = node.interfaces if type(node) is Uplink and not node.through_host else ()
-        for device in sorted(set(nics) - netlink.devices.keys()):
-            warnings.append(
-                WarningView(
+        if type(node) is Uplink and not node.through_host:
+            for device in sorted(set(node.interfaces) - netlink.devices.keys()):
+                yield WarningView(
                     code="device-missing",
                     entity=f"nodes/{name}",
                     message=f"device '{device}' does not exist yet, so the uplink's port stays pending until "
                     "the device appears",
                 )
-            )
-    largest_mtu = max((vif.mtu for vif in facts.vms.vifs.values()), default=0)
-    may_exceed = largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values())
-    mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu) if may_exceed else ()
-    for entity, message, remedy in mtu_problems:
-        warnings.append(WarningView(code="vm-mtu-too-large", entity=entity, message=message, remedy=remedy))
-    for problem, _ in _find_wrong_checksums(here, facts):
-        warnings.append(WarningView(code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY))
-    return tuple(warnings)
+
+
+def _vm_mtu_warnings(topology: Topology, vms: VmFacts) -> Iterator[WarningView]:
+    # Examine the individual NICs only if the largest MTU among them exceeds that of some network.
+    largest_mtu = max((vif.mtu for vif in vms.vifs.values()), default=0)
+    if largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values()):
+        for entity, message, remedy in find_mtu_problems(topology, lambda key: vms.vif(key).mtu):
+            yield WarningView(code="vm-mtu-too-large", entity=entity, message=message, remedy=remedy)
 
 
 def refuse_wrong_checksums(topology: Topology, facts: Facts) -> None:

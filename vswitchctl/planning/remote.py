@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
+from typing import NamedTuple
 
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.doctor.switch import MIN_OVS_VERSION
@@ -26,6 +27,14 @@ from vswitchctl.reconcile.handle import LoopHandle
 SwitchConnection = AbstractContextManager[LoopHandle]
 
 
+class _Target(NamedTuple):
+    """A remote switch to plan for. `place` is its name, and entering `connection` provides its loop."""
+
+    place: str
+    switch: RemoteSwitch
+    connection: SwitchConnection
+
+
 class RemotePlanner:
     """Computes the plans for remote Open vSwitch instances. The class is thread-safe."""
 
@@ -42,68 +51,69 @@ class RemotePlanner:
         is new, and otherwise causes a warning.
         """
         stored = intent.get(candidate.topology.name)
-        switches = tuple(self._switch_connections(candidate))
-        before = remote_switches(stored.topology) if switches and stored is not None else {}
+        targets = tuple(self._targets(candidate))
+        if not targets:
+            return ()
+        stored_switches = {} if stored is None else remote_switches(stored.topology)
         views = []
-        for place, switch, reached in switches:
-            known = before.get(place) == switch
-            if known and not self._manages(switch):
+        for target in targets:
+            is_stored = stored_switches.get(target.place) == target.switch
+            if is_stored and not self._manages(target.switch):
                 continue
-            view = self._plan(
-                place, switch, reached, candidate, intent, flows=flows, impact=impact, known=known
+            views.append(
+                self._plan(target, candidate, intent, flows=flows, impact=impact, is_stored=is_stored)
             )
-            views.append(view)
         return tuple(views)
 
     def plan_destroy(self, stored: Stored) -> tuple[PlanView, ...]:
         """Return the plans for removing a topology from the remote switches that this daemon manages."""
         return tuple(
-            _plan_removal(switch, reached, stored)
-            for _, switch, reached in self._switch_connections(stored)
-            if self._manages(switch)
+            _plan_removal(target.switch, target.connection, stored)
+            for target in self._targets(stored)
+            if self._manages(target.switch)
         )
 
     def _manages(self, switch: RemoteSwitch) -> bool:
         return switch.manager == self._loop.host
 
-    def _switch_connections(self, stored: Stored) -> Iterator[tuple[str, RemoteSwitch, SwitchConnection]]:
+    def _targets(self, stored: Stored) -> Iterator[_Target]:
         remote = self._loop.remote
         if remote is not None:
             for place, switch in remote_switches(stored.topology).items():
-                yield place, switch, remote.reached(place, switch)
+                yield _Target(place, switch, remote.reached(place, switch))
 
     def _plan(
         self,
-        place: str,
-        switch: RemoteSwitch,
-        reached: SwitchConnection,
+        target: _Target,
         candidate: Stored,
         intent: Intent,
         *,
         flows: bool,
         impact: bool,
-        known: bool,
+        is_stored: bool,
     ) -> PlanView:
-        if not known and acts_for_viewer():
+        """Plan for one switch. `is_stored` is true if the stored topology has it with the same settings."""
+        place, switch, connection = target
+        if not is_stored and acts_for_viewer():
             return _unchecked_plan(candidate, switch)
-        with reached as switch_loop:
+        with connection as switch_loop:
             try:
                 ovs = switch_loop.ovs.read()
                 netlink = switch_loop.preview.read_netlink(ovs)
-                if known:
+                if is_stored:
                     _require_sessions(switch, switch_loop, ovs)
                 refuse_conflicts(candidate, intent, netlink, ovs, place)
                 facts = switch_loop.preview.facts(ovs, netlink)
                 desired = compile_topology(candidate, facts, self._apps)
-                if desired.pending:
+                if desired.pending:  # New ports have no numbers yet, but their flows must be planned too.
                     desired = compile_topology(
                         candidate, with_placeholder_ofports(desired, facts), self._apps
                     )
-                _refuse_incapable(place, switch_loop, ovs, desired, known=known)
+                _refuse_incapable(place, switch_loop, ovs, desired, is_stored=is_stored)
                 view = build_host_plan(switch_loop, candidate, desired, netlink, ovs, flows=flows)
                 return with_budgets(intent, candidate, view, desired) if impact else view
             except (Unreachable, ApplyError) as error:
-                if known or not self._manages(switch):
+                if is_stored or not self._manages(switch):
                     return _unreachable_plan(candidate, switch, error)
                 raise Conflict(f"nodes/{_first_bridge(switch)}: {error.message}", error.remedy) from error
 
@@ -115,8 +125,8 @@ def _require_sessions(switch: RemoteSwitch, switch_loop: LoopHandle, ovs: Observ
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
 
 
-def _plan_removal(switch: RemoteSwitch, reached: SwitchConnection, stored: Stored) -> PlanView:
-    with reached as switch_loop:
+def _plan_removal(switch: RemoteSwitch, connection: SwitchConnection, stored: Stored) -> PlanView:
+    with connection as switch_loop:
         try:
             ovs = switch_loop.ovs.read()
             netlink = switch_loop.preview.read_netlink(ovs)
@@ -156,23 +166,14 @@ def _first_bridge(switch: RemoteSwitch) -> str:
 
 
 def _refuse_incapable(
-    place: str, switch_loop: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
+    place: str, switch_loop: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, is_stored: bool
 ) -> None:
     """Raise Conflict if a remote switch lacks the required version, datapath type or meters.
 
     A newly added switch must also accept the topology's flows in a dry run. Raises Unreachable or ApplyError
     if the switch cannot be queried.
     """
-    version = re.match(r"(\d+)\.(\d+)", switch_loop.ovs.version)
-    if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:
-        wanted = ".".join(map(str, MIN_OVS_VERSION))
-        raise Conflict(
-            (
-                f"switch {place} runs Open vSwitch {version[0]}, but the flows of vswitchctl need version "
-                f"{wanted} or later"
-            ),
-            "upgrade Open vSwitch on the switch",
-        )
+    _refuse_old_version(place, switch_loop.ovs.version)
     for name, spec in desired.ovs.bridges.items():
         if ovs.datapath_types and spec.datapath_type not in ovs.datapath_types:
             offered = ", ".join(sorted(ovs.datapath_types))
@@ -182,14 +183,29 @@ def _refuse_incapable(
             )
         if switch_loop.openflow.connected(name):
             _refuse_meters(name, switch_loop, desired)
-            if not known:
+            if not is_stored:
                 _refuse_flows(name, switch_loop, desired)
+
+
+def _refuse_old_version(place: str, version: str) -> None:
+    release = re.match(r"(?P<major>\d+)\.(?P<minor>\d+)", version)
+    if release is not None and (int(release["major"]), int(release["minor"])) < MIN_OVS_VERSION:
+        wanted = ".".join(map(str, MIN_OVS_VERSION))
+        raise Conflict(
+            (
+                f"switch {place} runs Open vSwitch {release.group()}, but the flows of vswitchctl need "
+                f"version {wanted} or later"
+            ),
+            "upgrade Open vSwitch on the switch",
+        )
 
 
 def _refuse_meters(bridge: str, switch_loop: LoopHandle, desired: DesiredState) -> None:
     meters = [meter for meter in desired.meters.get(bridge, {}) if not limits_packet_ins(meter)]
-    max_meters = switch_loop.meters(bridge).most if meters else 0
-    if meters and max_meters < max(meters):
+    if not meters:
+        return
+    max_meters = switch_loop.meters(bridge).most
+    if max_meters < max(meters):
         raise Conflict(
             (
                 f"nodes/{bridge}: the bridge supports {max_meters or 'no'} meters, but the rate limits "
@@ -202,7 +218,8 @@ def _refuse_meters(bridge: str, switch_loop: LoopHandle, desired: DesiredState) 
 def _refuse_flows(bridge: str, switch_loop: LoopHandle, desired: DesiredState) -> None:
     """Test a bridge's new and changed flows on the switch, and raise Conflict if any flow is rejected."""
     delta = diff(desired.flows.get(bridge, {}), switch_loop.flows(bridge).owned)
-    flows = {**delta.add, **{key: value for key, (_, value) in delta.change.items()}}
+    changed = {key: wanted for key, (_, wanted) in delta.change.items()}
+    flows = {**delta.add, **changed}
     refused = switch_loop.openflow.rehearse(bridge, flows)
     if refused:
         raise Conflict(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.history import Form, form_of
@@ -12,6 +12,13 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import UndoneGeneration
 from vswitchctl.topology.editing.current_text import as_applied
 from vswitchctl.topology.editing.matching import fingerprint
+
+
+class _Step(NamedTuple):
+    """A generation, and the number of the generation that it replaced."""
+
+    replaced: int
+    entry: Generation
 
 
 def undone_generations(
@@ -24,19 +31,20 @@ def undone_generations(
     """
     name = topology.name
     history = [entry for entry in store.history(name) if entry.number <= stored.generation]
-    later = list(_steps_since_file(history))
-    if not later:
+    steps = list(_steps_since_file(history))
+    if not steps:
         return ()
     applied = as_applied(topology, stored.declared)
     if applied == stored.declared:
         return ()
-    oldest_number, _ = later[-1]
-    forms: Mapping[int, Form] = store.forms(name, oldest_number)
+    oldest_step = steps[-1]
+    forms: Mapping[int, Form] = store.forms(name, oldest_step.replaced)
+    # A form is the topology of one generation, as plain dictionaries and lists.
     current = forms.get(stored.generation)
     wanted = form_of(applied, {})["topology"]
     undone = []
-    for previous, entry in later:
-        before = forms.get(previous)
+    for replaced, entry in steps:
+        before = forms.get(replaced)
         after = forms.get(entry.number)
         if not (before and after and current):
             break
@@ -49,22 +57,29 @@ def undone_generations(
     return tuple(reversed(undone))
 
 
-def _steps_since_file(history: Sequence[Generation]) -> Iterator[tuple[int, Generation]]:
-    """Yield (number of the replaced generation, generation) for each step since the last file, newest first.
+def _steps_since_file(history: Sequence[Generation]) -> Iterator[_Step]:
+    """Yield the steps since a file was last applied, newest first.
 
     A destroy and the rollback that follows it count as one step. Any other destroy ends the topology's past.
     """
     kinds = {entry.number: entry.kind for entry in history}
     for entry in reversed(history):
-        if entry.is_from_file or (entry.kind == "destroy" and kinds.get(entry.number + 1) != "rollback"):
+        if entry.is_from_file:
             return
-        if entry.kind != "destroy":
-            restores = entry.kind == "rollback" and kinds.get(entry.number - 1) == "destroy"
-            yield entry.number - (2 if restores else 1), entry
+        if entry.kind == "destroy":
+            if kinds.get(entry.number + 1) != "rollback":
+                return
+        elif entry.kind == "rollback" and kinds.get(entry.number - 1) == "destroy":
+            yield _Step(replaced=entry.number - 2, entry=entry)
+        else:
+            yield _Step(replaced=entry.number - 1, entry=entry)
 
 
 def _is_document(entry: Generation, before: Form, after: Form) -> bool:
-    """Check whether a generation came from a whole document without a text, as far as the history tells."""
+    """Guess whether a generation came from a whole document whose text was not stored.
+
+    A change that touches only links and at most one node is taken to be an edit of that node instead.
+    """
     if entry.kind != "apply" or entry.has_text:
         return False
     changed = _changed_keys(before, after)
@@ -89,7 +104,8 @@ def _undoes(before: Any, after: Any, current: Any, wanted: Any, depth: int) -> b
         in_before, in_after, in_current, in_wanted = (value is not None for value in values)
         # The step added or removed the object, and the file would do the opposite.
         is_reversed = in_before != in_after and in_current == in_after and in_wanted == in_before
-        if depth > 1 and is_reversed:
+        is_within_section = depth > 1
+        if is_within_section and is_reversed:
             return True
         # A file that takes over a standalone node clears this key, and undoes nothing by that.
         keys = _changed_keys(before or {}, after or {}) - {"standalone"}
@@ -97,6 +113,7 @@ def _undoes(before: Any, after: Any, current: Any, wanted: Any, depth: int) -> b
     if all(isinstance(value, list | None) for value in values):
         fingerprints = [list(map(fingerprint, value or ())) for value in values]
         return _undoes_items(*fingerprints)
+    # The value is a scalar. The file overwrites what the step set, or restores what the step replaced.
     return bool(after == current or before == wanted)
 
 
@@ -109,6 +126,7 @@ def _values_of(key: str, mappings: Sequence[Form | None]) -> tuple[Any, Any, Any
 
 
 def _undoes_items(before: list[str], after: list[str], current: list[str], wanted: list[str]) -> bool:
+    """Check whether the file takes back an addition, a removal or a reordering of the items of a list."""
     added = set(after).difference(before)
     removed = set(before).difference(after)
     removed_again = added.intersection(current).difference(wanted)

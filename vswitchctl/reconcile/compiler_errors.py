@@ -47,6 +47,13 @@ class _Fault(NamedTuple):
     retry_at: float
 
 
+class _Compiled(NamedTuple):
+    """The desired state of the healthy topologies, and whether it includes the tunnel underlay."""
+
+    desired: DesiredState
+    with_underlay: bool
+
+
 class ContainedCompiler:
     """A topology compiler that reports errors in `DesiredState.faults` instead of raising them.
 
@@ -78,36 +85,13 @@ class ContainedCompiler:
 
         The argument `keep` protects a recently previewed topology from cache eviction.
         """
+        # Skip the topologies that have failed recently, unless they were edited since.
         faults = {
             name: fault
             for name, fault in self._faults.items()
             if intent.get(name) is fault.stored and time.monotonic() < fault.retry_at
         }
-        with_underlay = True
-        may_retry = True
-        while True:
-            # Omit the failed topologies, so that the compiler discards any corrupt cached data for them.
-            healthy = {name: stored for name, stored in intent.items() if name not in faults}
-            ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
-            try:
-                desired = self._compiler.compile(
-                    healthy, facts, ends, "" if keep in faults else keep, self._begin, with_underlay
-                )
-                break
-            except Exception as error:
-                name, began = self._current
-                culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
-                if culprit is None and may_retry:  # Retry once if the faulty topology is unknown.
-                    LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
-                    may_retry = False
-                    continue
-                if culprit is None or (culprit in faults and not with_underlay):
-                    raise
-                # If skipping the faulty topology did not help, compile again without the tunnel underlay.
-                if culprit in faults:
-                    with_underlay = False
-                    continue
-                faults[culprit] = self._record(intent[culprit], error, began)
+        desired, with_underlay = self._compile_healthy(intent, facts, netlink, ovs, keep=keep, faults=faults)
         if not faults:
             return desired
         reasons = {name: fault.reason for name, fault in faults.items()}
@@ -115,6 +99,7 @@ class ContainedCompiler:
             desired = replace(desired, pending={**desired.pending, **self._waiting(desired, reasons)})
 
         def is_held(owner: Owner) -> bool:
+            """Check whether an owner's resources must stay as they are, because they were not compiled."""
             if carries_tunnels(owner):
                 return not with_underlay
             return owner.topology in reasons
@@ -123,6 +108,46 @@ class ContainedCompiler:
         for name in faults:
             desired = with_cookies(desired, self._cookies_of(name))
         return desired
+
+    def _compile_healthy(
+        self,
+        intent: Intent,
+        facts: Facts,
+        netlink: ObservedNetlink,
+        ovs: ObservedOvs,
+        *,
+        keep: str,
+        faults: dict[str, _Fault],
+    ) -> _Compiled:
+        """Compile repeatedly, and add each topology that fails to `faults`, until the rest succeeds."""
+        with_underlay = True
+        may_retry = True
+        while True:
+            # Omit the failed topologies, so that the compiler discards any corrupt cached data for them.
+            healthy = {name: stored for name, stored in intent.items() if name not in faults}
+            ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
+            keep_cached = "" if keep in faults else keep
+            try:
+                desired = self._compiler.compile(
+                    healthy, facts, ends, keep_cached, self._begin, with_underlay
+                )
+                return _Compiled(desired, with_underlay)
+            except Exception as error:
+                # If the error came from the shared underlay, search for the topology that has caused it.
+                name, began = self._current
+                culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
+                if culprit is None:
+                    if not may_retry:
+                        raise
+                    LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
+                    may_retry = False
+                elif culprit not in faults:
+                    faults[culprit] = self._record(intent[culprit], error, began)
+                elif with_underlay:
+                    # Skipping the faulty topology did not help, so compile again without the underlay.
+                    with_underlay = False
+                else:
+                    raise
 
     def _begin(self, topology: str) -> None:
         self._current = topology, time.monotonic()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import NamedTuple
 
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
@@ -81,14 +82,24 @@ def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner
     The new change needs no retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
-    tried_owners = {owner for _, _, _, owner, _ in tried_keys}
+    tried_owners = {key.owner for key in tried_keys}
     remaining = [change for change in after if change.owner in tried_owners]
     repeating = {change.owner for change in remaining if _change_key(change) in tried_keys}
     return {change.owner for change in remaining} - repeating
 
 
-def _change_key(change: Change) -> tuple[Kind, Action, object, Owner, object]:
-    return change.kind, change.action, change.key, change.owner, change.desired
+class _ChangeKey(NamedTuple):
+    """The parts of a change that are equal if the change is repeated."""
+
+    kind: Kind
+    action: Action
+    key: object
+    owner: Owner
+    desired: object
+
+
+def _change_key(change: Change) -> _ChangeKey:
+    return _ChangeKey(change.kind, change.action, change.key, change.owner, change.desired)
 
 
 class DevicePass:
@@ -119,6 +130,7 @@ class DevicePass:
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
+        """Refresh `ovs`, `netlink` and `desired`, and return the changes that are still needed."""
         # Read Open vSwitch before the kernel, so that a new port never seems to lack its device.
         self.ovs = self._state.ovs.read()
         bridges = {name: spec for name, spec in self.ovs.owned.bridges.items() if not spec.controller}
@@ -140,34 +152,52 @@ class DevicePass:
         ports.
         """
         plan = self._initial_plan
-        ovs = self._state.ovs
-        netlink = self._state.netlink
         handed_over = removals_before_handover(plan.ovs_up, self.ovs)
         if handed_over:
             plan = self._close_ports(handed_over)
             self._state.protection.repair()  # A device that has left the kernel datapath needs a filter.
-        bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
-        self._apply(
-            "bridges", ovs.apply, [*removals_before_datapath_change(plan.ovs_down, bridges), *bridges]
-        )
+        self._add_bridges(plan)
         taps, links = partition_changes(plan.netlink_up, self._is_unbridged_tap)
-        leaving = removals_before_bridging(plan.ovs_down, links)
-        if leaving:
-            self._apply("ports that move to Linux bridges", ovs.apply, leaving)
-            self._await_removals()
-        with beside(self._new_bridge_flow_installer(plan) if links else None):
-            self._apply("links and namespaces", netlink.apply, links)
+        self._add_links(plan, links)
         if recreates_port_device(links, self.ovs):
             plan = self._plan()
         stale = self._state.stale_ports(self.netlink, self.ovs)
         if stale:
             plan = self._close_ports(stale)
-        ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
+        self._add_ports(plan, taps, links_changed=bool(links))
+        self._state.protection.follow(self._intent, self.desired)
+        self._state.protection.repair()
+        if self._tried:
+            plan = self._plan()
+        self._state.set_uplinks_up(self.netlink, self.ovs)
+        self._add_addresses(plan)
+
+    def _add_bridges(self, plan: WiringPlan) -> None:
+        bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
+        removals = removals_before_datapath_change(plan.ovs_down, bridges)
+        self._apply("bridges", self._state.ovs.apply, [*removals, *bridges])
+
+    def _add_links(self, plan: WiringPlan, links: list[Change]) -> None:
+        """Set up the kernel devices and namespaces, and meanwhile install the flows of new bridges."""
+        leaving = removals_before_bridging(plan.ovs_down, links)
+        if leaving:
+            self._apply("ports that move to Linux bridges", self._state.ovs.apply, leaving)
+            self._await_removals()
+        with beside(self._new_bridge_flow_installer(plan) if links else None):
+            self._apply("links and namespaces", self._state.netlink.apply, links)
+
+    def _add_ports(self, plan: WiringPlan, taps: list[Change], *, links_changed: bool) -> None:
+        """Add the ports, apply the changes of TAP devices, and wait for the OpenFlow port numbers."""
+        ovs = self._state.ovs
+        netlink = self._state.netlink
         ports = [
-            change for change in ports if not disconnects_host(change, self.desired.netlink, netlink.read)
+            change
+            for change in plan.ovs_up
+            if change.kind is Kind.PORT and not disconnects_host(change, self.desired.netlink, netlink.read)
         ]
         requested_numbers = ovs.ofports_of(self._backoff.allowed(ports))
-        with beside(netlink.read if links else None):
+        # The results of `netlink.read` are unused here. The calls only refresh the driver's cache.
+        with beside(netlink.read if links_changed else None):
             self._apply("ports", ovs.apply, ports)
         self._install_port_flows_early(requested_numbers)
         self._apply("TAPs", netlink.apply, taps)
@@ -175,15 +205,13 @@ class DevicePass:
             netlink.read()
             unnumbered = [key for key in self.desired.ovs.ports if key not in self.ovs.ofports]
             ovs.wait_ofports(unnumbered, OFPORT_TIMEOUT)
-        self._state.protection.follow(self._intent, self.desired)
-        self._state.protection.repair()
-        if self._tried:
-            plan = self._plan()
-        self._state.set_uplinks_up(self.netlink, self.ovs)
+
+    def _add_addresses(self, plan: WiringPlan) -> None:
+        """Configure the addresses of the underlay and of the host, and then read the state again."""
         underlays = [change for change in plan.underlay_up if not self._awaits_device(change)]
         self._apply("underlay", self._apply_underlays, underlays)
         host_ports = [change for change in plan.host_up if self._is_connected(change)]
-        self._apply("addresses of the host", netlink.apply, host_ports)
+        self._apply("addresses of the host", self._state.netlink.apply, host_ports)
         if underlays or host_ports:
             self._plan()
 
@@ -358,18 +386,11 @@ class DevicePass:
         plan = self._plan() if self._tried else self._initial_plan
         remaining = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
         awaited, missing = partition_changes(remaining, self._awaits_device)
-        pending = {**self.desired.pending, **self._flows.pending}
-        for item in awaited:
-            pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"
-        errors = self.ovs.errors
-        ports = self.ovs.owned.ports
-        pending |= {ports[key].owner: text for key, text in errors.items() if key in ports}
-        failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
-        # If a failed change was not retried in this pass, keep its previous error message.
-        last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
-        not_retried = last_failures.keys() - self._tried
-        for owner in failures.keys() & not_retried:
-            failures[owner] = last_failures[owner]
+        pending = self._pending_reasons(awaited)
+        last_failures: dict[Owner, str] = {}
+        for outcome in last.values():
+            last_failures.update(outcome.failures)
+        failures = self._describe_missing(missing, last_failures)
         faults = {whole_topology(name): reason for name, reason in self.desired.faults.items()}
         new_failures = {**self._failures, **self._flows.failures, **faults}
         failures |= new_failures
@@ -377,12 +398,44 @@ class DevicePass:
         # Include every topology, so that its retry delay is reset once it compiles again.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)
-        # A VM that has started during this pass has not failed. The next pass plugs it.
+        # A change that became necessary only during this pass, for example because a VM has started, is
+        # pending instead of failed. The next pass applies it.
         seen = {change.owner for change in self._initial_plan} | tried | last_failures.keys()
         unfinished = {change.owner for change in plan} & failures.keys()
         for owner in unfinished - seen - new_failures.keys():
             pending[owner] = failures.pop(owner)
-        bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)
-        degraded = {owner: Remark("in-sync", "; ".join(fault)) for owner, fault in bonds if fault}
-        remarks = {**degraded, **self.desired.remarks, **unprotected}
+        remarks = {**self._bond_remarks(), **self.desired.remarks, **unprotected}
         return outcomes(self._intent, last, failures, pending, remarks)
+
+    def _pending_reasons(self, awaited: Iterable[Change]) -> dict[Owner, str]:
+        """Return what each owner waits for. The `awaited` changes lack a device."""
+        pending = {**self.desired.pending, **self._flows.pending}
+        for item in awaited:
+            pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"
+        ports = self.ovs.owned.ports
+        for key, error in self.ovs.errors.items():
+            if key in ports:
+                pending[ports[key].owner] = error
+        return pending
+
+    def _describe_missing(
+        self, missing: Iterable[Change], last_failures: Mapping[Owner, str]
+    ) -> dict[Owner, str]:
+        """Return an error message for the owner of each change that is still needed."""
+        failures = {}
+        for change in missing:
+            if change.owner in last_failures and change.owner not in self._tried:
+                # The failed change was not retried in this pass, so keep its previous error message.
+                failures[change.owner] = last_failures[change.owner]
+            else:
+                failures[change.owner] = f"{change.kind} '{change.name}': {change.reason}"
+        return failures
+
+    def _bond_remarks(self) -> dict[Owner, Remark]:
+        """Return a remark for each bond that has a fault. Such a bond still counts as in sync."""
+        ports = self.ovs.owned.ports
+        remarks = {}
+        for key, bond in self.ovs.bonds.items():
+            if key in ports and bond.fault:
+                remarks[ports[key].owner] = Remark("in-sync", "; ".join(bond.fault))
+        return remarks

@@ -41,6 +41,8 @@ class Drift:
 
 
 class _Difference(NamedTuple):
+    """One finding. `what` describes it, and `resource` names the device if it concerns one."""
+
     owner: Owner
     what: str
     bridge: str = ""
@@ -62,6 +64,7 @@ def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Dr
             by_owner[difference.owner].append(difference)
     drifts = []
     for owner, items in by_owner.items():
+        # Report each device once. Findings about flows and meters are told apart by their text.
         last_of_each_resource = {item.resource or item.what: item.what for item in items}
         bridges = frozenset(item.bridge for item in items if item.bridge)
         drifts.append(Drift(owner, tuple(last_of_each_resource.values()), bridges))
@@ -120,7 +123,6 @@ def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
     return by_kind[kind]
 
 
-_DRIFT_KINDS = "missing", "altered", "not declared"
 _ONE_FLOW = {
     "missing": "1 flow of bridge {bridge} is missing",
     "altered": "1 flow of bridge {bridge} differs from the expected flow",
@@ -149,14 +151,17 @@ def _find_flow_drift(
         if before is None or after is None or bridge not in new_desired.ovs.bridges:
             continue
         # Find the flows whose desired content has changed, so that they are not mistaken for drift.
-        old_flows, new_flows = ({}, {}) if before is after else after.changed_since(before)
+        old_flows: FlowTable = {}
+        new_flows: FlowTable = {}
+        if before is not after:
+            old_flows, new_flows = after.changed_since(before)
         for drift_kind, values in _drifted_flow_values(delta, old_flows, new_flows):
-            counts = Counter(map(_OWNERS_BYTES, values))
+            counts = Counter(map(_cookie_prefix, values))
             for prefix, count in counts.items():
-                number = int.from_bytes(prefix, "big") << RULE_BITS
+                owner_cookie = int.from_bytes(prefix, "big") << RULE_BITS
                 owner = (
-                    new_desired.cookies.get(number)
-                    or old_desired.cookies.get(number)
+                    new_desired.cookies.get(owner_cookie)
+                    or old_desired.cookies.get(owner_cookie)
                     or new_desired.ovs.bridges[bridge].owner
                 )
                 messages = _ONE_FLOW if count == 1 else _SEVERAL_FLOWS
@@ -164,7 +169,7 @@ def _find_flow_drift(
                 yield _Difference(owner, text, bridge)
 
 
-_OWNERS_BYTES = itemgetter(slice(0, 8 - RULE_BITS // 8))
+_cookie_prefix = itemgetter(slice(0, 8 - RULE_BITS // 8))
 """Extract the leading bytes of a flow's cookie, which identify the flow's node, link or ACL.
 
 The extraction must be fast, because it may run for 100,000 flows.
@@ -178,19 +183,19 @@ def _drifted_flow_values(
 
     Flows that vswitchctl itself is updating are skipped.
     """
-    changed = {
+    # vswitchctl itself blocks and unblocks flows, so that is not drift.
+    altered = {
         key: wanted
         for key, (found, wanted) in delta.change.items()
         if not is_blocked(cookie(found)) and not is_blocked(cookie(wanted))
     }
-    for drift_kind, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
+    flows_by_kind = {"missing": delta.add, "altered": altered, "not declared": delta.remove}
+    for drift_kind, flows in flows_by_kind.items():
         if not old_flows and not new_flows:
             yield drift_kind, flows.values()
         else:
-            yield (
-                drift_kind,
-                (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key)),
-            )
+            not_updated = (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key))
+            yield drift_kind, not_updated
 
 
 def _find_meter_drift(
@@ -201,21 +206,16 @@ def _find_meter_drift(
             continue
         before = old_desired.meters.get(bridge, {})
         after = new_desired.meters.get(bridge, {})
-        for problem, meter_id, _ in _classify_differences(delta):
+        for drift_kind, meter_id in _classify_differences(delta):
             if before.get(meter_id) == after.get(meter_id):
                 owner = new_desired.meter_owners.get(
                     (bridge, meter_id), new_desired.ovs.bridges[bridge].owner
                 )
-                yield _Difference(owner, _METER[problem].format(meter=meter_id, bridge=bridge), bridge)
+                yield _Difference(owner, _METER[drift_kind].format(meter=meter_id, bridge=bridge), bridge)
 
 
-def _classify_differences(delta: Delta[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
-    """Label each difference in `delta` as 'missing', 'altered' or 'not declared'.
-
-    Yields (label, key, value). The value is the desired value if there is one, and otherwise the observed
-    value.
-    """
-    missing, altered, undeclared = _DRIFT_KINDS
-    yield from ((missing, key, value) for key, value in delta.add.items())
-    yield from ((altered, key, wanted) for key, (_, wanted) in delta.change.items())
-    yield from ((undeclared, key, value) for key, value in delta.remove.items())
+def _classify_differences(delta: Delta[int, MeterValue]) -> Iterator[tuple[str, int]]:
+    """Yield the ID of each wrong meter, after the label 'missing', 'altered' or 'not declared'."""
+    yield from (("missing", meter_id) for meter_id in delta.add)
+    yield from (("altered", meter_id) for meter_id in delta.change)
+    yield from (("not declared", meter_id) for meter_id in delta.remove)

@@ -9,7 +9,7 @@ Such a topology and its resources are called "held".
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Set
 from dataclasses import fields, replace
 from ipaddress import IPv4Address, IPv6Address, ip_interface
 from typing import Any, TypeVar
@@ -37,32 +37,43 @@ IsHeld = Callable[[Owner], bool]
 
 def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
     """Yield the underlay addresses and routes that a topology's existing tunnels depend on."""
-    # Each entry is a tunnel, and whether it is on the userspace datapath.
-    tunnels = [
-        (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
-        for key, port in ovs.owned.ports.items()
-        if port.tunnel is not None and port.owner.topology == topology
-    ]
+    tunnels = []
+    userspace_tunnels = []
+    for key, port in ovs.owned.ports.items():
+        if port.tunnel is not None and port.owner.topology == topology:
+            tunnels.append(port.tunnel)
+            if ovs.owned.bridges[key.bridge].datapath_type == "netdev":
+                userspace_tunnels.append(port.tunnel)
     owner = Owner(topology, Section.HOSTS.id(host))
-    is_encrypted = any(is_inner_address(spec.local) for spec, _ in tunnels)
+    is_encrypted = any(is_inner_address(spec.local) for spec in tunnels)
     for underlay in netlink.owned.underlays.values():
         for address in sorted(underlay.addresses | underlay.on_device):
             # An encrypted tunnel port does not show which underlay address it needs, so keep all addresses.
             if is_encrypted:
                 all_routes = tuple(sorted(underlay.kernel_routes, key=str))
-                yield TunnelEnds(owner, underlay.device, address, 0, (), (), all_routes)
+                yield TunnelEnds(
+                    owner, underlay.device, address, mtu=0, routes=(), udp_ports=(), kernel_routes=all_routes
+                )
                 continue
             local = ip_interface(address).ip
-            matching = [
-                (spec, userspace) for spec, userspace in tunnels if ip_interface(spec.local).ip == local
-            ]
+            matching = [spec for spec in tunnels if ip_interface(spec.local).ip == local]
             if not matching:
                 continue
-            remotes = {ip_interface(spec.remote).ip for spec, _ in matching}
+            remotes = {ip_interface(spec.remote).ip for spec in matching}
             routes = _routes_to(remotes, underlay.routes)
             kernel_routes = _routes_to(remotes, underlay.kernel_routes)
-            udp_ports = tuple(sorted({spec.port for spec, userspace in matching if userspace}))
-            yield TunnelEnds(owner, underlay.device, address, 0, routes, udp_ports, kernel_routes)
+            udp_ports = tuple(
+                sorted({spec.port for spec in userspace_tunnels if ip_interface(spec.local).ip == local})
+            )
+            yield TunnelEnds(
+                owner,
+                underlay.device,
+                address,
+                mtu=0,
+                routes=routes,
+                udp_ports=udp_ports,
+                kernel_routes=kernel_routes,
+            )
 
 
 def _routes_to(remotes: Set[IPv4Address | IPv6Address], routes: Iterable[RouteSpec]) -> tuple[RouteSpec, ...]:
@@ -90,15 +101,21 @@ def with_held(
         for namespace, spec in last.services.items()
         if is_held(spec.owner) and namespace in devices.namespaces
     }
+    meter_owners = {
+        (bridge, meter): owner
+        for (bridge, meter), owner in last.meter_owners.items()
+        if bridge in held_bridges
+    }
+    # Each field combines the held entries with the newly compiled ones, which take precedence.
     return replace(
         desired,
         netlink=devices,
         ovs=OvsState(switch.bridges, ports | desired.ovs.ports),
-        flows=_select(last.flows, held_bridges.__contains__) | desired.flows,
-        meters=_select(last.meters, held_bridges.__contains__) | desired.meters,
-        meter_owners=_select(last.meter_owners, lambda key: key[0] in held_bridges) | desired.meter_owners,
-        tunnels=_select(last.tunnels, ports.__contains__) | desired.tunnels,
-        lan_uplinks=_select(last.lan_uplinks, ports.__contains__) | desired.lan_uplinks,
+        flows=_select(last.flows, held_bridges) | desired.flows,
+        meters=_select(last.meters, held_bridges) | desired.meters,
+        meter_owners=meter_owners | desired.meter_owners,
+        tunnels=_select(last.tunnels, ports) | desired.tunnels,
+        lan_uplinks=_select(last.lan_uplinks, ports) | desired.lan_uplinks,
         answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in held_bridges},
         next_hop_probes=(
             *desired.next_hop_probes,
@@ -154,5 +171,5 @@ def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
     return replace(desired, **kinds)
 
 
-def _select(values: Mapping[Any, Any], is_wanted: Callable[[Any], bool]) -> dict[Any, Any]:
-    return {key: value for key, value in values.items() if is_wanted(key)}
+def _select(values: Mapping[Any, Any], keys: Container[Any]) -> dict[Any, Any]:
+    return {key: value for key, value in values.items() if key in keys}

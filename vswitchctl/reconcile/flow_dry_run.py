@@ -183,6 +183,15 @@ def _new_or_changed_flows(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey
     return {key: value for key, value in now.items() if was.get(key) != value}
 
 
+class _Reason(NamedTuple):
+    """Why a switch rejects a flow. The fields have the same meaning as in `Refused`."""
+
+    what: str
+    app: str
+    table: str
+    code: str
+
+
 class FlowDryRun:
     """Tests whether Open vSwitch accepts flows, without installing them.
 
@@ -219,34 +228,41 @@ class FlowDryRun:
         # A temporary test bridge is slow to create, so reuse the results of a recent test.
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
             accepted |= cached_kinds & kinds.keys()
-        samples = {
-            keys[0]: remove_meter(new_flows.flows[keys[0]])
-            for kind, keys in kinds.items()
-            if kind not in accepted
-        }
+        samples: dict[FlowKey, FlowValue] = {}
+        for kind, keys in kinds.items():
+            if kind not in accepted:
+                sample_key = keys[0]
+                samples[sample_key] = remove_meter(new_flows.flows[sample_key])
         if not samples:
             return []
-        by_reason = defaultdict[tuple[str, str, str, str], list[tuple[EntityId, str | None]]](list)
         rehearse = self._create_tester(new_flows, bridge)
-        refusals = rehearse(samples)
-        for key, message in refusals.items():
-            similar_keys = kinds[self._kind(key, new_flows.flows[key])]
-            flows = [Flow(similar, new_flows.flows[similar]) for similar in similar_keys]
-            codes = re.findall(r"OFP[A-Z]+_[A-Z_]+", message)
-            code = codes[-1] if codes else message
-            what = _find_unsupported_part(Flow(key, samples[key]), rehearse)
-            app = _find_app(new_flows, key)
-            table = describe(flows[0]).table_name
-            by_reason[what, app, table, code] += [
-                _find_entity(self._stored, flow, self._desired, new_flows.bridge) for flow in flows
-            ]
-        accepted |= kinds.keys() - {self._kind(key, new_flows.flows[key]) for key in refusals}
+        refused_kinds = set[FlowKind]()
+        entities_by_reason = defaultdict[_Reason, list[tuple[EntityId, str | None]]](list)
+        for key, message in rehearse(samples).items():
+            # The rejection of a sample applies to all flows of its kind.
+            kind = self._kind(key, new_flows.flows[key])
+            refused_kinds.add(kind)
+            reason = _explain_rejection(new_flows, Flow(key, samples[key]), message, rehearse)
+            entities_by_reason[reason] += self._find_entities(new_flows, kinds[kind])
+        accepted |= kinds.keys() - refused_kinds
         if bridge is None:
             self._loop.preview.probed[datapath] = monotonic(), accepted
         return [
-            Refused(new_flows.bridge, datapath, tuple(dict.fromkeys(entities)), what, app, table, code)
-            for (what, app, table, code), entities in by_reason.items()
+            Refused(
+                bridge=new_flows.bridge,
+                datapath=datapath,
+                entities=tuple(dict.fromkeys(entities)),
+                what=reason.what,
+                app=reason.app,
+                table=reason.table,
+                code=reason.code,
+            )
+            for reason, entities in entities_by_reason.items()
         ]
+
+    def _find_entities(self, new_flows: NewFlows, keys: list[FlowKey]) -> list[tuple[EntityId, str | None]]:
+        flows = [Flow(key, new_flows.flows[key]) for key in keys]
+        return [_find_entity(self._stored, flow, self._desired, new_flows.bridge) for flow in flows]
 
     def _choose_test_bridge(self, new_flows: NewFlows) -> str | None:
         """Choose a connected bridge on which to test the flows, or return None if there is none.
@@ -277,6 +293,17 @@ class FlowDryRun:
         return lambda flows: {error.key: error.message for error in openflow.rehearse_apart(probe, flows)}
 
 
+def _explain_rejection(new_flows: NewFlows, sample: Flow, message: str, rehearse: FlowTester) -> _Reason:
+    codes = re.findall(r"OFP[A-Z]+_[A-Z_]+", message)  # An error code looks like OFPBAC_BAD_TYPE.
+    original = Flow(sample.key, new_flows.flows[sample.key])
+    return _Reason(
+        what=_find_unsupported_part(sample, rehearse),
+        app=_find_app(new_flows, sample.key),
+        table=describe(original).table_name,
+        code=codes[-1] if codes else message,
+    )
+
+
 def _find_unsupported_part(flow: Flow, rehearse: FlowTester) -> str:
     """Describe the part of a rejected flow that the switch does not support.
 
@@ -286,8 +313,8 @@ def _find_unsupported_part(flow: Flow, rehearse: FlowTester) -> str:
         if rehearse({flow.key: alone}):
             return f"action '{actions_text(action)}'"
     described = describe(flow)
-    only_match = rehearse({flow.key: flow.value[:HEAD]})
-    return f"match '{described.match_text}'" if only_match else f"actions '{described.actions_text}'"
+    is_match_rejected = rehearse({flow.key: flow.value[:HEAD]})
+    return f"match '{described.match_text}'" if is_match_rejected else f"actions '{described.actions_text}'"
 
 
 def _find_app(new_flows: NewFlows, key: FlowKey) -> str:

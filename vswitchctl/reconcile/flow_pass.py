@@ -1,6 +1,10 @@
 """Update the flows and meters of all bridges during a reconcile pass.
 
 The flows of each bridge are changed in one OpenFlow bundle, and then read back for verification.
+
+A conntrack zone that passes to another interface or router must be flushed first. Until then the zone is
+"waiting", and the flows that use it are blocked. A bridge is "settled" once it has exactly the desired flows,
+and "held" while its topology fails to compile.
 """
 
 from __future__ import annotations
@@ -38,6 +42,15 @@ and waits longer.
 
 MAX_PARALLEL_BRIDGES = 8
 """A reconcile pass updates the flows of at most this many bridges in parallel."""
+
+
+def _deleted_rule_cookies(removed: FlowTable, added: FlowTable) -> set[int]:
+    """Return the cookies of the ACL rules whose flows are being deleted, to save their hit counts."""
+    cookies = {cookie(value) for key, value in removed.items() if table_id(key) in RULE_TABLES}
+    rule_cookies = {flow_cookie for flow_cookie in cookies if rule_number(flow_cookie)}
+    if rule_cookies:
+        rule_cookies -= {cookie(value) for value in added.values()}
+    return rule_cookies
 
 
 class FlowPass:
@@ -83,9 +96,9 @@ class FlowPass:
         Failures are ignored, because a later step of the reconcile pass retries the flows and reports the
         errors.
         """
-        self._plan(desired, {*existing, *new})
+        self._set_targets(desired, {*existing, *new})
         self._connect_bridges(NEW_BRIDGE_TIMEOUT)
-        self._correct([bridge for bridge in self._reachable_bridges() if bridge in new])
+        self._update_bridges([bridge for bridge in self._reachable_bridges() if bridge in new])
         self._handover = Handover(self._zones)
         self._unreachable_bridges.clear()
         self.failures.clear()
@@ -98,7 +111,7 @@ class FlowPass:
         The argument `existing` must list all managed bridges, so that the method can tell which conntrack
         zones are in use.
         """
-        self._plan(desired, {*existing, *bridges})
+        self._set_targets(desired, {*existing, *bridges})
         self._recheck_lost_zones()
         for bridge in bridges:
             if bridge in self._controlled:
@@ -111,9 +124,9 @@ class FlowPass:
 
     def correct(self, desired: DesiredState, bridges: Collection[str]) -> None:
         """Bring the meters and flows of the existing `bridges` to their desired state."""
-        self._plan(desired, bridges)
+        self._set_targets(desired, bridges)
         self._connect_bridges(SESSION_TIMEOUT)
-        self._correct(self._reachable_bridges())
+        self._update_bridges(self._reachable_bridges())
         for bridge in self._reachable_bridges():
             self._run_step(bridge, self._delete_unused_meters)
 
@@ -176,7 +189,8 @@ class FlowPass:
                 self._previous_flows.pop(bridge, None)
         self._zones.to_block.clear()
 
-    def _plan(self, desired: DesiredState, existing: Collection[str]) -> None:
+    def _set_targets(self, desired: DesiredState, existing: Collection[str]) -> None:
+        """Record the desired state, and decide which of the existing bridges the next step updates."""
         self._desired = desired
         controlled = {name for name, spec in desired.ovs.bridges.items() if spec.controller}
         self._openflow.set_passive(controlled)
@@ -184,7 +198,7 @@ class FlowPass:
         self._existing = frozenset(existing) - controlled
         self._bridges = sorted(name for name in desired.flows if name in self._existing)
 
-    def _correct(self, bridges: Collection[str]) -> None:
+    def _update_bridges(self, bridges: Collection[str]) -> None:
         """Update the meters of the bridges, and then update their flows in parallel.
 
         Parallel updates overlap the time that each bridge spends waiting for the same ovs-vswitchd.
@@ -226,6 +240,7 @@ class FlowPass:
             self._previous_flows[bridge] = settled, observed
             # Mark the bridge as out of sync first, in case the flow update fails or is interrupted.
             self.replica.unsettle(bridge)
+        # An incremental update is possible only while the cached flows are still those of the baseline.
         baseline, baseline_observed = self._previous_flows.get(bridge, (None, None))
         if baseline is not None and baseline_observed is observed:
             if self._update_changed_flows(bridge, target, baseline, observed):
@@ -234,15 +249,19 @@ class FlowPass:
                 return
             # Fetch the flows again, because the incremental update may have replaced the cache entry.
             observed = self.replica.flows(bridge)
+        self._update_all_flows(bridge, target, observed)
+
+    def _update_all_flows(self, bridge: str, target: PartedTable, observed: ObservedFlows) -> None:
+        """Compare all flows of a bridge with `target`, and install the differences."""
         whole = target.whole
         uses = zone_uses(whole)
         self._prepare_unused_zones(bridge, uses)
         desired = self._handover.closed(bridge, whole, uses)
-        # `desired` is another object than `whole` if some flows are blocked until their zone is flushed. The
-        # bridge then does not count as settled.
-        if desired is not whole or observed.owned != whole:
+        # `closed` returns another object if it has blocked some flows until their zone is flushed.
+        has_blocked_flows = desired is not whole
+        if has_blocked_flows or observed.owned != whole:
             self._install_flows(bridge, desired, observed.owned, observed.foreign, whole=True)
-            if desired is not whole or self.replica.flows(bridge).owned != desired:
+            if has_blocked_flows or self.replica.flows(bridge).owned != desired:
                 return
         self.replica.settle_whole(bridge, target)
 
@@ -254,10 +273,10 @@ class FlowPass:
         Returns False if the caller must fall back to a full update.
         """
         old, new = target.changed_since(before)
-        conflicts = (
-            key for key in new if key not in old and (key in observed.owned or key in observed.foreign)
-        )
-        if any(conflicts) or not self._prepare_unused_zones(bridge, zone_uses(new)):
+        for key in new:
+            if key not in old and (key in observed.owned or key in observed.foreign):
+                return False  # The bridge already has a flow that should be new.
+        if not self._prepare_unused_zones(bridge, zone_uses(new)):
             return False
         self._install_flows(bridge, new, old, foreign={})
         installed = self.replica.flows(bridge)
@@ -270,7 +289,8 @@ class FlowPass:
     ) -> None:
         """Install a bridge's desired flows in one OpenFlow bundle, and verify the result.
 
-        Only the differences from the installed flows (`existing`) are sent.
+        Only the differences from the installed flows (`existing`) are sent. `whole` is true if the tables
+        contain all flows of the bridge, and false for an incremental update.
         """
         conflicts = desired.keys() & foreign.keys()
         for key in conflicts:
@@ -285,7 +305,7 @@ class FlowPass:
             )
         delta = diff(desired, existing)
         add = delta.add
-        if delta.change or conflicts:
+        if delta.change or conflicts:  # Adding a flow replaces the one with the same key.
             add = {key: wanted for key, (_, wanted) in delta.change.items()}
             add |= {key: wanted for key, wanted in delta.add.items() if key not in conflicts}
         if not add and not delta.remove:
@@ -294,11 +314,7 @@ class FlowPass:
             self.pass_changes.flows.append((bridge, delta))
         self.pass_changes.sent(bridge, len(add) + len(delta.remove))
         progress = self._begin(f"flows of {bridge}", len(add) + len(delta.remove))
-        # Find the ACL rules whose flows are being deleted, so that their hit counts can be saved.
-        removed = {cookie(value) for key, value in delta.remove.items() if table_id(key) in RULE_TABLES}
-        counted = {flow_cookie for flow_cookie in removed if rule_number(flow_cookie)}
-        if counted:
-            counted -= {cookie(value) for value in add.values()}
+        counted = _deleted_rule_cookies(removed=delta.remove, added=add)
         old_values = (old_value for old_value, _ in delta.change.values())
         try:
             refused = self._openflow.apply(
@@ -327,7 +343,7 @@ class FlowPass:
         if delta:
             self.pass_changes.meters.append((bridge, delta))
         if updates:
-            self._apply_meters(bridge, updates, delta.change, ())
+            self._apply_meters(bridge, put=updates, present=delta.change, remove=())
         if any(map(limits_packet_ins, delta.add)):
             self._bind_packet_in_meters(bridge)
 
@@ -337,8 +353,8 @@ class FlowPass:
         Open vSwitch binds a controller action to its meter only when the flow is added
         (ofproto_fix_controller_action in ofproto/ofproto.c).
         """
-        # The first byte of a key is the table.
-        flows = {key: value for key, value in self.replica.flows(bridge).owned.items() if key[0] == PUNT.id}
+        installed = self.replica.flows(bridge).owned
+        flows = {key: value for key, value in installed.items() if table_id(key) == PUNT.id}
         if flows:
             progress = self._begin(f"flows of {bridge}", len(flows))
             for failure in self._openflow.apply(bridge, flows, [], progress):
@@ -385,6 +401,7 @@ class FlowPass:
             uses = self._zones.not_flushed(given)
             if not uses:
                 return True
+            # An early flush needs zones without a former user, and knowledge of every bridge's flows.
             if self._zones.had_another(uses) or not self._zones.seen.issuperset(self._existing):
                 return False
             if self._zones.grantable(uses) != uses:
@@ -402,7 +419,8 @@ class FlowPass:
         """
         specs = self._desired.ovs.bridges
         datapaths = {name: specs[name].datapath_type for name in self._reachable_bridges()}
-        if not {specs[name].datapath_type for name in bridges} <= set(datapaths.values()):
+        needed_datapaths = {specs[name].datapath_type for name in bridges}
+        if not needed_datapaths.issubset(datapaths.values()):
             raise Unreachable(
                 "cannot reuse a conntrack zone yet: the zone must first be flushed through a bridge, "
                 "but no bridge on the zone's datapath replies"

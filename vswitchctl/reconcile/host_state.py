@@ -87,14 +87,23 @@ def with_underlays(
     for bridge, spec in ovs.owned.bridges.items():
         if carries_tunnels(spec.owner):
             device = devices.get(bridge, "")
+            # The bridge's internal device normally has the addresses. `given` lists those that vswitchctl
+            # has put on the NIC itself.
             internal = netlink.addressed.get(bridge, MISSING_DEVICE)
             nic = netlink.addressed.get(device, MISSING_DEVICE)
             on_device = (internal.addresses & nic.addresses) | nic.given
             tunnel_routes = routes.get(bridge, frozenset())
             kernel_routes = _kernel_routes(netlink, nic)
             underlays[bridge] = UnderlaySpec(
-                spec.owner, device, internal.addresses, on_device, tunnel_routes, nic.up, kernel_routes
+                spec.owner,
+                device,
+                internal.addresses,
+                on_device,
+                tunnel_routes,
+                up=nic.up,
+                kernel_routes=kernel_routes,
             )
+    # Add the underlays without a bridge, whose addresses are directly on a NIC.
     for device, nic in netlink.addressed.items():
         bridge = underlay_bridge(device)
         if nic.given and bridge not in underlays and device not in underlays:
@@ -108,11 +117,14 @@ def with_underlays(
 
 def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str]:
     """Return the host's network devices that serve as bridge uplinks, excluding the tunnel underlay."""
-    candidates = netlink.addressed.keys() | (netlink.taps.keys() - netlink.owned.taps.keys())
+    foreign_taps = netlink.taps.keys() - netlink.owned.taps.keys()
+    candidates = netlink.addressed.keys() | foreign_taps
     uplinks = set()
     for name in candidates - ovs.owned.bridges.keys():
-        owner = ovs.names.get(name)
-        if owner is not None and not carries_tunnels(owner) and netlink.devices.get(name) is None:
+        # The port of an uplink belongs to vswitchctl, but its device does not.
+        port_owner = ovs.names.get(name)
+        device_owner = netlink.devices.get(name)
+        if port_owner is not None and not carries_tunnels(port_owner) and device_owner is None:
             uplinks.add(name)
     return frozenset(uplinks)
 
@@ -222,6 +234,8 @@ class HostState:
         self._system_datapath = system_datapath
         self._missing_modules = missing_modules
         self._read_site_addresses = read_site_addresses
+        # Caches compare their inputs by identity. `Latest` reuses a function's last result for the same
+        # arguments, and `Steady` returns the previous object in place of an equal one.
         self._facts = Latest(Facts)
         self._vms = Latest(VmFactsReader())
         self._same_vms = Steady[VmFacts]()
@@ -283,6 +297,7 @@ class HostState:
         self._read_moved_vms(libvirt, netlink, ovs)
         domains = libvirt.read()
         mismatches = find_tap_mismatches(domains, netlink)
+        # If libvirt and the kernel newly disagree about TAP devices, libvirt's data may be outdated.
         if mismatches != self._libvirt_mismatches:
             self._libvirt_mismatches = mismatches
             _, vms_without_tap = mismatches
@@ -312,6 +327,7 @@ class HostState:
         self._expected = topology, time.monotonic() + PLAN_CACHE_TIMEOUT
 
     def compile(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
+        """Compile the desired state, and do so again if the uses or speeds of the NICs have changed."""
         desired = self.compile_ahead(intent, ovs, netlink)
         if self.uses.changed(desired.uplinks, ovs):
             desired = self.compile_ahead(intent, ovs, netlink)
@@ -343,11 +359,11 @@ class HostState:
 
     def prepare_switch_overs(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> None:
         """Precompile the state that this host will need after each running VM migration. Apply nothing."""
-        predicted = [
-            {**intent, stored.topology.name: stored}
-            for stored in PREDICTED_TOPOLOGIES.value_in(self.submitted).objects
-            if stored.topology.name in intent and stored.generation == intent[stored.topology.name].generation
-        ]
+        predicted = []
+        for after_migration in PREDICTED_TOPOLOGIES.value_in(self.submitted).objects:
+            name = after_migration.topology.name
+            if name in intent and after_migration.generation == intent[name].generation:
+                predicted.append({**intent, name: after_migration})
         if not predicted:
             self._prepared.clear()
             return

@@ -69,7 +69,8 @@ class DeadTunnels:
         ovs-vswitchd does not clear a failure.
         """
         # A tunnel that has worked before gets no time to start up, so its deadline is in the past.
-        self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
+        # Rebuilding the mapping forgets the tunnels that are no longer down.
+        self._since = {key: -inf if was_up else self._since.get(key, now) for key, was_up in down.items()}
         deadlines = {key: since + TUNNEL_STARTUP_TIMEOUT for key, since in self._since.items()}
         self.next_due = min((deadline for deadline in deadlines.values() if deadline > now), default=None)
         return frozenset(key for key, deadline in deadlines.items() if deadline <= now)
@@ -241,7 +242,8 @@ class Loop:
 
     def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
         def has_changed() -> bool:
-            return (self._hanging or self._pass, self._step) != (seen.last_pass, seen.step) or self._stopping
+            last_pass = self._hanging or self._pass
+            return (last_pass, self._step) != (seen.last_pass, seen.step) or self._stopping
 
         with self._wake:
             self._wake.wait_for(has_changed, timeout)
@@ -419,21 +421,7 @@ class Loop:
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
         declared_zones = self._declared_zones(self.host, *map(numbered_graph, intent.values()))
         self.zones.follow(declared_zones, set(devices.desired.faults))
-        devices.add()
-        # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
-        if is_switch_over(self._last_intent, intent):
-            try:
-                flows.correct(devices.desired, devices.ovs.owned.bridges)
-            finally:
-                devices.update_services()
-        else:
-            devices.update_services()
-            flows.correct(devices.desired, devices.ovs.owned.bridges)
-        devices.remove()
-        self._numbers.hand_over(
-            intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
-        )
-        flows.open_zones(self.ovs)
+        self._apply_changes(intent, devices, flows)
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
         self._lost_status.repair(devices.netlink, devices.ovs)
@@ -456,6 +444,30 @@ class Loop:
             domains = done.domains or ObservedDomains()
             inputs = SettingInputs(self.host, intent, devices.desired, devices.netlink, domains, dead)
             done = replace(done, outcomes=self._settings.judge(inputs, done.outcomes))
+        self._report_status(done, full_intent, dead)
+        self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
+        return done, flows.pass_changes
+
+    def _apply_changes(self, intent: Intent, devices: DevicePass, flows: FlowPass) -> None:
+        """Add devices, update the services and flows, and then remove or hand over what is obsolete."""
+        devices.add()
+        # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
+        if is_switch_over(self._last_intent, intent):
+            try:
+                flows.correct(devices.desired, devices.ovs.owned.bridges)
+            finally:
+                devices.update_services()
+        else:
+            devices.update_services()
+            flows.correct(devices.desired, devices.ovs.owned.bridges)
+        devices.remove()
+        self._numbers.hand_over(
+            intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
+        )
+        flows.open_zones(self.ovs)
+
+    def _report_status(self, done: Pass, full_intent: Intent, dead_ports: frozenset[PortKey]) -> None:
+        """Write the status of the topologies and the failed links to the database."""
         for name, outcome in done.outcomes.items():
             if name in full_intent and not outcome.gone:
                 status, reason = _status_and_reason(outcome)
@@ -463,15 +475,13 @@ class Loop:
         remaining, undeleted = parts(done.outcomes)
         self.store.report_removed(remaining, undeleted)
         links_by_port = {**done.desired.tunnels, **done.desired.lan_uplinks}
-        self.store.report_tunnels(frozenset(links_by_port[key] for key in dead if key in links_by_port))
-        self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
-        return done, flows.pass_changes
+        self.store.report_tunnels(frozenset(links_by_port[key] for key in dead_ports if key in links_by_port))
 
     def _edited_topologies(self, intent: Intent) -> set[str]:
         """Return the names of the topologies that were added, deleted or updated since the last pass."""
         before = {name: stored.generation for name, stored in self._last_intent.items()}
         now = {name: stored.generation for name, stored in intent.items()}
-        return {name for name, _ in before.items() ^ now.items()}
+        return {name for name in before.keys() | now.keys() if before.get(name) != now.get(name)}
 
     def _record_intent(self, intent: Intent) -> None:
         """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
@@ -486,8 +496,11 @@ class Loop:
         # Reset a topology's ACL hit counts if this host has not yet applied its current version.
         # The old hit counts may belong to rules that were edited while the daemon was stopped.
         for name in unseen:
-            if name not in applied or applied[name][0] != intent[name].generation:
-                self.openflow.forget_counts(_rules_by_cookie(intent[name]))
+            if name in applied:
+                applied_generation, _, _ = applied[name]
+                if applied_generation == intent[name].generation:
+                    continue
+            self.openflow.forget_counts(_rules_by_cookie(intent[name]))
         self._last_intent = intent
 
     def _publish(self, done: Pass) -> None:

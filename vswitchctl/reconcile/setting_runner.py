@@ -42,11 +42,22 @@ class _Run:
     started: _Items | None = None
     """The items of the last run, which may have ended without a result."""
     started_for: Mapping[str, int] = field(default_factory=dict)
+    """The generations of the topologies when a thread was last started to apply the items."""
     thread: threading.Thread | None = None
     has_drifted: bool = False
     failures: int = 0
     next_check: float = math.inf
     next_poll: float = math.inf
+
+    def schedule_retry(self, now: float) -> None:
+        delay = min(retry_delay(self.failures), MAX_RETRY_DELAY, self.setting.check_interval)
+        self.failures += 1
+        self.next_check = now + delay
+
+    def schedule_check(self, now: float, *, has_items: bool) -> None:
+        """Plan the next routine check after a success. A setting without items needs none."""
+        self.failures = 0
+        self.next_check = (now + self.setting.check_interval) if has_items else math.inf
 
 
 class SettingRunner(Watcher):
@@ -63,8 +74,11 @@ class SettingRunner(Watcher):
         self._inputs: SettingInputs | None = None
         self._next_comparison = math.inf
         self._awaited = set[_Run]()
+        """The settings for which the sync status of some topology is waiting."""
         self._settled_generations: Mapping[str, int] = {}
+        """The generation of each topology that waits for no setting."""
         self._leaving = set[str]()
+        """The deleted topologies that still had items in the last pass."""
 
     def start(self) -> None:
         self._scheduler.start()
@@ -93,7 +107,11 @@ class SettingRunner(Watcher):
         for example because a VM starts, it affects the status only if it has a problem.
         """
         generations = _generations(inputs)
-        unsettled = {name for name, _ in generations.items() - self._settled_generations.items()}
+        unsettled = {
+            name: number
+            for name, number in generations.items()
+            if self._settled_generations.get(name) != number
+        }
         wanted = {
             run: _desired(run.setting, inputs)
             for run in self._runs
@@ -106,7 +124,7 @@ class SettingRunner(Watcher):
             self._awaited = set()
             for run, items in wanted.items():
                 known_problems += _owned_problems(run.attempt, items)
-                for owner, reason in _unapplied(run, items, {name: generations[name] for name in unsettled}):
+                for owner, reason in _unapplied(run, items, unsettled):
                     waiting.setdefault(owner, Problem("waiting", reason))
                     self._awaited.add(run)
             outcomes = self._with_leftovers(inputs, outcomes)
@@ -116,9 +134,10 @@ class SettingRunner(Watcher):
             }
             delay = 0.0 if self._awaited else SETTLE_SECONDS
             self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
-        # If an owner has several problems, the last one counts. Mere warnings therefore come first.
-        warnings_first = sorted(known_problems, key=lambda entry: entry[1].status != "in-sync")
-        problems = dict(warnings_first) | waiting
+        # If an owner has several problems, waiting outranks an error, and an error outranks a warning.
+        warnings = {owner: problem for owner, problem in known_problems if problem.status == "in-sync"}
+        errors = {owner: problem for owner, problem in known_problems if problem.status != "in-sync"}
+        problems = warnings | errors | waiting
         return {name: _with_problems(name, outcome, problems) for name, outcome in outcomes.items()}
 
     def _with_leftovers(self, inputs: SettingInputs, outcomes: Mapping[str, Outcome]) -> dict[str, Outcome]:
@@ -190,6 +209,7 @@ class SettingRunner(Watcher):
                     run.started_for = _generations(inputs)
 
     def _run(self, run: _Run, wanted: _Items, inputs: SettingInputs, must_apply: bool) -> None:
+        """Apply a setting, or poll it and apply it if the poll returns no delay. Then record the result."""
         before = run.attempt
         attempt = before
         setting = run.setting
@@ -217,25 +237,22 @@ class SettingRunner(Watcher):
         now = time.monotonic()
         with self._lock:
             if not is_reachable or (must_apply and attempt.problems):
-                delay = min(retry_delay(run.failures), MAX_RETRY_DELAY, setting.check_interval)
-                run.failures += 1
-                run.next_check = now + delay
+                run.schedule_retry(now)
             elif must_apply:
-                run.failures = 0
-                run.next_check = (now + setting.check_interval) if wanted else math.inf
-            unremoved = run.unremoved
-            if attempt is not before:
+                run.schedule_check(now, has_items=bool(wanted))
+            has_new_attempt = attempt is not before
+            unremoved_before = run.unremoved
+            if has_new_attempt:
                 run.unremoved = _find_unremoved(run, attempt)
                 run.generations = _generations(inputs)
                 run.attempt = attempt
             run.next_poll = now + poll_delay
             run.thread = None
-            if inputs is not self._inputs or run.has_drifted:
-                self._next_comparison = min(
-                    self._next_comparison, now + (0 if run in self._awaited else SETTLE_SECONDS)
-                )
-            is_awaited = (run in self._awaited and attempt is not before) or run.unremoved != unremoved
-        if is_awaited or _owned_problems(attempt, wanted) != _owned_problems(before, before.wanted):
+            if inputs is not self._inputs or run.has_drifted:  # More work may have arrived meanwhile.
+                delay = 0 if run in self._awaited else SETTLE_SECONDS
+                self._next_comparison = min(self._next_comparison, now + delay)
+            affects_status = (run in self._awaited and has_new_attempt) or run.unremoved != unremoved_before
+        if affects_status or _owned_problems(attempt, wanted) != _owned_problems(before, before.wanted):
             self._request_pass()
         self._scheduler.wake()
 

@@ -19,6 +19,7 @@ from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, probe_paths
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.recovery import LivenessView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
@@ -62,6 +63,7 @@ class Witness:
         return LivenessView(name=host, seen=bool(evidence), evidence=evidence)
 
     def _find_evidence(self, host: str) -> str:
+        """Describe the first sign of life from a host, or return '' if there is none."""
         if host == self._loop.host or is_host_alive(self._peers, host):
             return DAEMON_REPLIES
         snapshot = self._loop.snapshot()
@@ -70,28 +72,20 @@ class Witness:
         if ovs is None or last_pass.stale:
             raise self._cannot_observe()
         layouts = list(list_layouts(HealthSnapshot(self._loop.host, self._loop.read_intent(), last_pass)))
-        nodes = set[tuple[str, str]]()
-        for stored, layout in layouts:
-            nodes.update(
-                (stored.topology.name, node) for node, place in layout.places.items() if place == host
-            )
-        tunnels = {
-            port
-            for port, (topology, *bridges) in last_pass.desired.tunnels.items()
-            if port in ovs.ofports and any((topology, bridge) in nodes for bridge in bridges)
-        }
+        nodes = _nodes_on(host, layouts)
+        tunnels = set[PortKey]()
+        for port, (topology, *bridges) in last_pass.desired.tunnels.items():
+            ends_on_host = any((topology, bridge) in nodes for bridge in bridges)
+            if ends_on_host and port in ovs.ofports:
+                tunnels.add(port)
         if tunnels - snapshot.failed_ports:
             return "the host sends heartbeats in a tunnel"
-        sender_marks = (mark(topology, node) for topology, node in nodes)
-        if any(ids_of(sender, senders) for sender in sender_marks for senders in ovs.heard.values()):
-            return "the host sends heartbeats on the LAN"
+        for topology, node in nodes:
+            sender = mark(topology, node)  # A node identifies itself with this mark in its heartbeats.
+            if any(ids_of(sender, senders) for senders in ovs.heard.values()):
+                return "the host sends heartbeats on the LAN"
         # Only gateway hosts send heartbeats on a LAN, but every switch replies to a VLAN probe.
-        paths = []
-        for stored, layout in layouts:
-            for path in _shared_vlans(stored, layout, self._loop.host, host):
-                if path.uplink.port in ovs.ofports:
-                    paths.append(path)
-        paths = paths[:MAX_PROBES_PER_ROUND]
+        paths = self._choose_probe_paths(host, layouts, ovs)
         if paths:
             replies = probe_paths(self._loop.openflow, ovs.ofports, paths, PROBE_TIMEOUT)
             if not replies:
@@ -99,7 +93,20 @@ class Witness:
             return "the host's switch replies on the LAN" if any(replies.values()) else ""
         # Without a shared network, only a reply from the host's kernel can show that the host is alive while
         # its daemon is stopped.
-        return "the host's kernel replies" if not tunnels and self._does_kernel_reply(host) else ""
+        if not tunnels and self._does_kernel_reply(host):
+            return "the host's kernel replies"
+        return ""
+
+    def _choose_probe_paths(
+        self, host: str, layouts: list[tuple[Stored, Layout]], ovs: ObservedOvs
+    ) -> list[VlanPath]:
+        """Return the VLANs to probe, among those that an attached uplink shares with `host`."""
+        paths = []
+        for stored, layout in layouts:
+            for path in _shared_vlans(stored, layout, self._loop.host, host):
+                if path.uplink.port in ovs.ofports:
+                    paths.append(path)
+        return paths[:MAX_PROBES_PER_ROUND]
 
     def _does_kernel_reply(self, host: str) -> bool:
         registration = self._peers.registered().get(host)
@@ -109,6 +116,7 @@ class Witness:
         if not port.isdecimal():
             return False
         error = probe_port((address.strip("[]"), int(port)), CONNECT_TIMEOUT)
+        # A refused connection is also a reply from the kernel.
         return error is None or isinstance(error, ConnectionRefusedError)
 
     def _cannot_observe(self) -> Unreachable:
@@ -116,6 +124,16 @@ class Witness:
             f"host {self._loop.host} cannot observe heartbeats, because its own switch is not ready",
             f"to find the cause, run: vswitchctl doctor --host {self._loop.host}",
         )
+
+
+def _nodes_on(host: str, layouts: list[tuple[Stored, Layout]]) -> set[tuple[str, str]]:
+    """Return a pair (topology, node) for each node that the layouts place on a host."""
+    nodes = set()
+    for stored, layout in layouts:
+        for node, place in layout.places.items():
+            if place == host:
+                nodes.add((stored.topology.name, node))
+    return nodes
 
 
 def _shared_vlans(stored: Stored, layout: Layout, own_host: str, host: str) -> Iterator[VlanPath]:

@@ -84,8 +84,8 @@ class _Comparison:
         old = self._old
         new = self._new
         subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
-        skipped = {*SECTION_KINDS, "links", "acls"}
-        if not (old and new):
+        skipped = {*SECTION_KINDS, "links", "acls"}  # The loop below compares these sections.
+        if not (old and new):  # The subject already shows the name of a created or deleted topology.
             skipped.add("name")
         yield from self._assertions()
         yield from self._object_changes(subject, _without_assertions(old), _without_assertions(new), skipped)
@@ -114,59 +114,70 @@ class _Comparison:
                 )
                 keys_shown_in_name = () if old_item and new_item else ("from", "to")
                 changes += self._object_changes(subject, old_item, new_item, keys_shown_in_name)
-        return sorted(changes, key=lambda change: change.action == "add")
+        removed_or_edited = [change for change in changes if change.action != "add"]
+        added = [change for change in changes if change.action == "add"]
+        return removed_or_edited + added
 
     def _entity_changes(self, section: str, name: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
-        if old is not None and new is not None and type(old) is not type(new):
+        """Yield the changes of a top-level object, such as a network or a node, and then of its parts."""
+        is_in_both = old is not None and new is not None
+        if is_in_both and type(old) is not type(new):
+            # An object of another kind has taken the name, which counts as a removal and an addition.
             yield from self._entity_changes(section, name, old, None)
             yield from self._entity_changes(section, name, None, new)
             return
         model = new or old
         kind = model.kind if section == "nodes" else SECTION_KINDS[section]
         entity = entity_id(section, name)
-        is_in_both = old is not None and new is not None
         # If a whole node is added or removed, do not list its interfaces and routes separately.
         parts: list[str] = []
         if is_in_both or section != "nodes":
             parts = [key for key in PART_KEYS if key in model.__dict__]
         subject = _Subject(kind, name, entity)
-        yield from self._object_changes(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
+        reordering = self._interface_order(old, new)
+        yield from self._object_changes(subject, old, new, skipped={"kind", *parts}, more_fields=reordering)
         for key in parts:
             yield from self._part_changes(subject, key, old, new)
 
     def _part_changes(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
         """Compare one collection of an object, such as a router's routes, and yield the changes."""
-        name = owner.name
-        entity = owner.entity
         if key == "interfaces":
-            for part, old_part, new_part in _differing_entries(old, new, key):
-                end = f"{name}:{part}"
-                yield from self._object_changes(
-                    _Subject("interface", end, Section.INTERFACES.id(end)), old_part, new_part
-                )
+            for name, old_interface, new_interface in _differing_entries(old, new, key):
+                end = f"{owner.name}:{name}"
+                subject = _Subject("interface", end, Section.INTERFACES.id(end))
+                yield from self._object_changes(subject, old_interface, new_interface)
         elif key == "portgroups":
-            for part, old_part, new_part in _differing_entries(old, new, key):
-                subject = _Subject("port group", f"{part} of {name}", entity, f"{entity}/{part}")
-                yield from self._object_changes(subject, old_part, new_part)
+            for name, old_group, new_group in _differing_entries(old, new, key):
+                path = f"{owner.entity}/{name}"
+                subject = _Subject("port group", f"{name} of {owner.name}", owner.entity, path)
+                yield from self._object_changes(subject, old_group, new_group)
         elif key == "floating":
             yield from self._floating_ips(owner, getattr(old, key, {}), getattr(new, key, {}))
         else:
-            kind, name_of, skipped, prefix = _LISTS[key]
-            old_items = getattr(old, key, ())
-            new_items = getattr(new, key, ())
-            for old_index, new_index in pair_unordered(old_items, new_items, name_of):
-                old_item = _item_at(old_items, old_index)
-                new_item = _item_at(new_items, new_index)
-                number = _item_position(old_index, new_index)
-                path = f"{entity}/{prefix}{number}" if isinstance(new or old, Router) else ""
-                subject = _Subject(kind, f"{name_of(new_item or old_item)} of {name}", entity, path)
-                yield from self._object_changes(subject, old_item, new_item, skipped)
+            yield from self._list_changes(owner, key, old, new)
+
+    def _list_changes(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
+        """Yield the changes of an object's routes or port forwards."""
+        style = _LISTS[key]
+        old_items = getattr(old, key, ())
+        new_items = getattr(new, key, ())
+        is_router = isinstance(new or old, Router)
+        for old_index, new_index in pair_unordered(old_items, new_items, style.name_of):
+            old_item = _item_at(old_items, old_index)
+            new_item = _item_at(new_items, new_index)
+            number = _item_position(old_index, new_index)
+            path = f"{owner.entity}/{style.prefix}{number}" if is_router else ""
+            item_name = style.name_of(new_item or old_item)
+            subject = _Subject(style.kind, f"{item_name} of {owner.name}", owner.entity, path)
+            yield from self._object_changes(subject, old_item, new_item, style.skipped)
 
     def _floating_ips(
         self, router: _Subject, old: Mapping[str, str], new: Mapping[str, str]
     ) -> Iterator[DeclaredChange]:
         # An address gets its position in the new version, or in the old one if it is removed.
-        numbers = {address: number for version in (old, new) for number, address in enumerate(version, 1)}
+        old_numbers = {address: number for number, address in enumerate(old, start=1)}
+        new_numbers = {address: number for number, address in enumerate(new, start=1)}
+        numbers = old_numbers | new_numbers
         for address, number in numbers.items():
             old_target = old.get(address)
             new_target = new.get(address)
@@ -200,20 +211,18 @@ class _Comparison:
             subject = _Subject("ACL rule", f"{name} #{number}", entity, f"{entity}/{number}")
             if old_index is None or new_index is None:
                 yield from self._object_changes(subject, old_rule, new_rule)
-                continue
-            position = str(number) if old_index != new_index else f"{number}, but other rules move past it"
-            fields = list(field_changes(old_rule, new_rule))
-            if not fields:  # The rule has only moved.
-                fields = [FieldChange(key="position", old=str(old_index + 1), new=position)]
-            unchanged = format_fields(new_rule, {field.key.partition(".")[0] for field in fields})
-            context = ", ".join(f"{key}: {text}" for key, text in unchanged.items())
-            yield self._change(subject, old_rule, new_rule, fields, context)
+            else:
+                fields = list(field_changes(old_rule, new_rule)) or [_position_change(old_index, new_index)]
+                context = _format_unchanged_keys(new_rule, fields)
+                yield self._change(subject, old_rule, new_rule, fields, context)
 
     def _interface_order(self, old: Any, new: Any) -> list[FieldChange]:
         """Return a change if reordering a namespace's interfaces gives it a different default route."""
         if not isinstance(old, Namespace) or not isinstance(new, Namespace) or self._new is None:
             return []
-        if list(old.interfaces) == list(new.interfaces) or old.interfaces.keys() != new.interfaces.keys():
+        has_same_names = old.interfaces.keys() == new.interfaces.keys()
+        is_reordered = has_same_names and list(old.interfaces) != list(new.interfaces)
+        if not is_reordered:
             return []
         in_old_order = new.model_copy(
             update={"interfaces": {name: new.interfaces[name] for name in old.interfaces}}
@@ -268,7 +277,28 @@ class _Comparison:
         )
 
 
+def _position_change(old_index: int, new_index: int) -> FieldChange:
+    """Describe an ACL rule that has only moved."""
+    new_position = str(new_index + 1)
+    if old_index == new_index:
+        new_position += ", but other rules move past it"
+    return FieldChange(key="position", old=str(old_index + 1), new=new_position)
+
+
+def _format_unchanged_keys(rule: Rule, changes: Sequence[FieldChange]) -> str:
+    """Format the rest of an edited ACL rule, by which a user can recognize it."""
+    unchanged = format_fields(rule, skipped={_top_level_key(change) for change in changes})
+    return ", ".join(f"{key}: {text}" for key, text in unchanged.items())
+
+
+def _top_level_key(change: FieldChange) -> str:
+    """Return the first part of a nested key, such as 'labels' for 'labels.team'."""
+    key, _, _ = change.key.partition(".")
+    return key
+
+
 def _without_assertions(topology: Topology | None) -> Topology | None:
+    """Remove the assertions, which are compared separately, and drop `expect` if nothing else is in it."""
     expect = topology.expect if topology else None
     if topology is None or expect is None or not (expect.never or expect.always):
         return topology
@@ -293,8 +323,13 @@ class _ListStyle(NamedTuple):
 
 
 _LISTS: Final[Mapping[str, _ListStyle]] = {
-    "routes": _ListStyle("route", lambda route: str(route.to), {"to"}, ""),
-    "forwards": _ListStyle("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
+    "routes": _ListStyle(kind="route", name_of=lambda route: str(route.to), skipped={"to"}, prefix=""),
+    "forwards": _ListStyle(
+        kind="port forward",
+        name_of=_forward_name,
+        skipped={"protocol", "address", "port"},
+        prefix="forwards/",
+    ),
 }
 
 
@@ -334,4 +369,4 @@ def _is_cosmetic(field: FieldChange, old: object, new: object) -> bool:
     if field.key == "ip" and isinstance(old, Interface) and isinstance(new, Interface):
         # Replacing `ip: auto` with the address that is already assigned is only a cosmetic change.
         return old.ip == new.ip
-    return field.key.partition(".")[0] in COSMETIC_KEYS
+    return _top_level_key(field) in COSMETIC_KEYS

@@ -31,21 +31,24 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     """
     old_indexes = list(range(len(old)))
     new_indexes = list(range(len(new)))
+
+    def take_pairs(key_of: Callable[[Any], Hashable]) -> dict[int, int]:
+        """Pair the remaining items that have equal keys, and remove them from both lists of indexes."""
+        old_keys = {index: key_of(old[index]) for index in old_indexes}
+        new_keys = {index: key_of(new[index]) for index in new_indexes}
+        old_by_new = _match(old_keys, new_keys)
+        paired_old = set(old_by_new.values())
+        old_indexes[:] = [index for index in old_indexes if index not in paired_old]
+        new_indexes[:] = [index for index in new_indexes if index not in old_by_new]
+        return old_by_new
+
     changed: list[Pair] = []
-    # Pair the items by object identity, then by value, and then by name.
-    # Identity is fastest, and works for most unchanged items (see topology/object_reuse.py).
-    identities: tuple[Callable[[Any], Hashable], ...] = (id, normalize_value, name_of)
-    for identity in identities:
-        if not old or not new:
-            break
-        old_identities = {index: identity(old[index]) for index in old_indexes}
-        new_identities = {index: identity(new[index]) for index in new_indexes}
-        pairs = _match(old_identities, new_identities)
-        paired_old = set(pairs.values())
-        old_indexes = [index for index in old_indexes if index not in paired_old]
-        new_indexes = [index for index in new_indexes if index not in pairs]
-        if identity is name_of:
-            changed = [(old_index, new_index) for new_index, old_index in pairs.items()]
+    if old and new:
+        # First discard the unchanged items. Most of them are the same object in both lists, which is the
+        # fastest to detect (see topology/object_reuse.py).
+        take_pairs(id)
+        take_pairs(normalize_value)
+        changed = [(old_index, new_index) for new_index, old_index in take_pairs(name_of).items()]
     removed: list[Pair] = [(index, None) for index in old_indexes]
     added: list[Pair] = [(None, index) for index in new_indexes]
     return removed + changed + added
@@ -62,34 +65,49 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
     old_meanings = {index: normalize_value(old[index]) for index in old_middle}
     new_meanings = {index: normalize_value(new[index]) for index in new_middle}
     matcher = SequenceMatcher(a=list(old_meanings.values()), b=list(new_meanings.values()))
+    # A block is a run of old rules and the run of new rules that replaces it. Either run can be empty.
     blocks = [
         (old_middle[old_start:old_end], new_middle[new_start:new_end])
         for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes()
         if tag != "equal"
     ]
+    # A rule has moved if it leaves one place and appears unchanged in another.
     moved = _match(
         {index: old_meanings[index] for indexes, _ in blocks for index in indexes},
         {index: new_meanings[index] for _, indexes in blocks for index in indexes},
     )
     moved_old = set(moved.values())
     for old_indexes, new_indexes in blocks:
-        candidates = [index for index in new_indexes if index not in moved]
-        edited: dict[int, int] = {}
-        for old_index in old_indexes:
-            if old_index in moved_old:
-                continue
-            distances = [
-                _count_differing_keys(old[old_index], new[index]) for index in candidates[:MAX_EDIT_DISTANCE]
-            ]
-            if distances and min(distances) <= MAX_EDITED_KEYS:
-                position = distances.index(min(distances))
-                edited[candidates[position]] = old_index
-                del candidates[: position + 1]  # Keep the rules in order: never pair with an earlier rule.
-            else:
+        unmoved_old = [index for index in old_indexes if index not in moved_old]
+        unmoved_new = [index for index in new_indexes if index not in moved]
+        edited = _match_edited(old, new, unmoved_old, unmoved_new)
+        edited_old = set(edited.values())
+        for old_index in unmoved_old:
+            if old_index not in edited_old:  # The rule was removed.
                 yield old_index, None
-        for index in new_indexes:
-            former_index = moved[index] if index in moved else edited.get(index)
-            yield former_index, index
+        for new_index in new_indexes:
+            if new_index in moved:
+                yield moved[new_index], new_index
+            elif new_index in edited:
+                yield edited[new_index], new_index
+            else:
+                yield None, new_index
+
+
+def _match_edited(
+    old: Sequence[BaseModel], new: Sequence[BaseModel], old_indexes: list[int], new_indexes: list[int]
+) -> dict[int, int]:
+    """Map the index of each new rule that is an edited version of an old rule to that old rule's index."""
+    edited: dict[int, int] = {}
+    start = 0
+    for old_index in old_indexes:
+        candidates = new_indexes[start : start + MAX_EDIT_DISTANCE]
+        differences = [_count_differing_keys(old[old_index], new[index]) for index in candidates]
+        if differences and min(differences) <= MAX_EDITED_KEYS:
+            most_similar = differences.index(min(differences))
+            edited[candidates[most_similar]] = old_index
+            start += most_similar + 1  # Keep the rules in order: never pair with an earlier rule.
+    return edited
 
 
 def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tuple[range, range]:
@@ -106,10 +124,14 @@ def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tup
 
 def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]:
     """Map each index in `new` to an index in `old` that has an equal value. No old index is used twice."""
-    indexes = defaultdict[Hashable, deque[int]](deque)
-    for index, identity in old.items():
-        indexes[identity].append(index)
-    return {index: indexes[identity].popleft() for index, identity in new.items() if indexes.get(identity)}
+    unused_old = defaultdict[Hashable, deque[int]](deque)
+    for old_index, value in old.items():
+        unused_old[value].append(old_index)
+    old_by_new = {}
+    for new_index, value in new.items():
+        if unused_old.get(value):
+            old_by_new[new_index] = unused_old[value].popleft()
+    return old_by_new
 
 
 def _count_differing_keys(old: BaseModel, new: BaseModel) -> int:

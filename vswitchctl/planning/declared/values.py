@@ -47,6 +47,7 @@ _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9_.:/-]+")
 def normalize_value(value: Any, key: str = "") -> Hashable:
     """Normalize the value of `key`, so that different spellings of the same value compare equal."""
     if isinstance(value, RateBothWays | BurstBothWays):
+        # Compare the amount of each direction as a number. A direction without a value stays as it is.
         return tuple(text and burst_bits(text) for _, text in value)
     if isinstance(value, BaseModel):
         return tuple((name, normalize_value(item, name)) for name, item in value.__dict__.items())
@@ -54,15 +55,20 @@ def normalize_value(value: Any, key: str = "") -> Hashable:
         return frozenset((name, normalize_value(item)) for name, item in value.items())
     if isinstance(value, tuple):
         return _normalize_list(value, key)
-    scalar: Hashable = _NUMBER_OF[key](value) if key in _NUMBER_OF and isinstance(value, str) else value
+    if key in _NUMBER_OF and isinstance(value, str):
+        return _NUMBER_OF[key](value)
+    scalar: Hashable = value
     return scalar
 
 
 def _normalize_list(items: tuple[Any, ...], key: str) -> Hashable:
     if key in UNORDERED_KEYS:
         return frozenset(Counter(normalize_value(item, key) for item in items).items())
-    if key == "ip":  # Order matters, because the first IPv4 or IPv6 address is the source address.
-        return tuple(sorted(items, key=lambda address: ":" in address))
+    if key == "ip":
+        # Order matters only within a family, whose first address is the source address.
+        ipv4 = [address for address in items if ":" not in address]
+        ipv6 = [address for address in items if ":" in address]
+        return (*ipv4, *ipv6)
     return tuple(map(normalize_value, items))
 
 
@@ -87,7 +93,9 @@ def _format_object(model: BaseModel) -> str:
     if isinstance(model, BothWays) and model.way(True) == model.way(False):
         return format_value(model.way(True))
     keys = format_fields(model)
-    return "true" if not keys and isinstance(model, Dhcp | Log) else _format_mapping(keys)
+    if not keys and isinstance(model, Dhcp | Log):
+        return "true"  # For example, `dhcp: true` enables DHCP with its default settings.
+    return _format_mapping(keys)
 
 
 def format_fields(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
@@ -100,7 +108,9 @@ def format_fields(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, 
         is_default = key in defaults and (value is defaults[key] or value == defaults[key])
         if not is_default:
             keys[key] = format_value(value)
-    if isinstance(model, Interface) and keys.pop("chosen", None) is not None:
+    if isinstance(model, Interface) and "chosen" in keys:
+        # `chosen` holds the addresses that `ip: auto` has assigned, so show them as a part of `ip`.
+        del keys["chosen"]
         keys["ip"] = _format_addresses(model)
     return keys
 
@@ -108,6 +118,7 @@ def format_fields(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, 
 def field_changes(old: BaseModel, new: BaseModel, skipped: Collection[str] = ()) -> Iterator[FieldChange]:
     """Yield the keys that differ between two objects of the same class, except the skipped keys."""
     if isinstance(old, Interface) and isinstance(new, Interface):
+        # Report the declared and the automatically chosen addresses as a single change of `ip`.
         skipped = {*skipped, "ip", "chosen"}
         if any(
             normalize_value(getattr(old, key), key) != normalize_value(getattr(new, key), key)
@@ -144,7 +155,8 @@ def _is_long_list(old: Any, new: Any) -> bool:
 
 def _format_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
     """Format the `items` that are not in `others`, followed by the number of unchanged items."""
-    texts = list((Counter(map(format_value, items)) - Counter(map(format_value, others))).elements())
+    surplus = Counter(map(format_value, items)) - Counter(map(format_value, others))
+    texts = list(surplus.elements())
     unchanged = len(items) - len(texts)
     if unchanged:
         texts.append(f"({unchanged} unchanged)")
@@ -156,7 +168,10 @@ def _format_addresses(interface: Interface) -> str:
     if interface.chosen is None:
         return format_value(interface.ip)
     automatic = f"auto ({', '.join(interface.chosen)})" if interface.chosen else "auto"
-    return f"[{', '.join((*interface.declared_ip, automatic))}]" if interface.declared_ip else automatic
+    if not interface.declared_ip:
+        return automatic
+    addresses = [*interface.declared_ip, automatic]
+    return f"[{', '.join(addresses)}]"
 
 
 def _format_mapping(texts: Mapping[str, str]) -> str:

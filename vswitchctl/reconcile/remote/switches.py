@@ -132,9 +132,9 @@ The function receives the switch's name, the switch's settings, and each topolog
 class _Remote:
     """The state of a remote switch that this host manages.
 
-    - The field `parts` holds the topologies that currently use the switch.
-    - The field `of` lists each topology's bridges, including deleted topologies that still need cleanup.
-    - The field `since` holds the reconcile pass number at each topology's last change.
+    - The field `topologies` holds the topologies that currently use the switch.
+    - The field `bridges` lists each topology's bridges, including deleted topologies that still need cleanup.
+    - The field `changed_at_pass` holds the reconcile pass number at each topology's last change.
 
     Only a pass with a higher number gives a current status for the topology.
     """
@@ -142,9 +142,9 @@ class _Remote:
     connections: Connections
     switch: RemoteSwitch
     thread: threading.Thread
-    of: BridgesByTopology
-    parts: dict[str, Stored] = field(default_factory=dict)
-    since: dict[str, int] = field(default_factory=dict)
+    bridges: BridgesByTopology
+    topologies: dict[str, Stored] = field(default_factory=dict)
+    changed_at_pass: dict[str, int] = field(default_factory=dict)
 
     @property
     def loop(self) -> Loop:
@@ -154,7 +154,7 @@ class _Remote:
     def declared(self) -> dict[str, OvsBridgeSpec]:
         """Return the bridges that the topologies declare on this switch."""
         bridges = {}
-        for topology, stored in self.parts.items():
+        for topology, stored in self.topologies.items():
             for name, node in stored.topology.nodes.items():
                 if isinstance(node, Bridge) and name in self.switch.sessions:
                     owner = Owner(topology, Section.NODES.id(name))
@@ -195,19 +195,22 @@ class RemoteSwitches(Watcher):
         A switch that is no longer used keeps its loop until the switch has been cleaned up.
         """
         wanted = self._managed_switches(intent)
+        # The first call resumes the switches that the daemon managed before it restarted.
         for place, (switch, bridges) in self._saved_switches.items():
             self._add_switch(place, switch, bridges)
         self._saved_switches = {}
-        for place, (switch, parts) in wanted.items():
+        for place, (switch, topologies) in wanted.items():
             remote = self._remotes.get(place) or self._add_switch(place, switch, {})
             if remote.switch != switch:
                 remote.switch = switch
                 remote.connections.reach(switch)
-            self._update_topologies(place, remote, parts)
-        for place in [place for place in self._remotes if place not in wanted]:
-            self._update_topologies(place, self._remotes[place], {})
-            if not self._remotes[place].of:
-                threading.Thread(target=self._remotes.pop(place).end, name=f"close-{place}").start()
+            self._update_topologies(place, remote, topologies)
+        unused = {place: remote for place, remote in self._remotes.items() if place not in wanted}
+        for place, remote in unused.items():
+            self._update_topologies(place, remote, {})
+            if not remote.bridges:  # The switch has been cleaned up.
+                del self._remotes[place]
+                threading.Thread(target=remote.end, name=f"close-{place}").start()
         for remote in self._all_remotes():
             if remote.thread.ident is None:  # The thread has not been started yet.
                 remote.thread.start()
@@ -216,6 +219,37 @@ class RemoteSwitches(Watcher):
         """Add the latest results from the remote switches to the result of this host's reconcile pass."""
         if not self._remotes:
             return done
+        queued = self._take_queued_changes(pass_changes)
+        outcomes = dict(done.outcomes)
+        passes = []
+        any_removed = False
+        for place, remote in self._remotes.items():
+            last = remote.loop.snapshot().last_pass
+            passes.append(restrict_to_declared(last, remote.declared))
+            for name in list(remote.bridges):
+                outcome = _outcome(place, remote, name, last)
+                outcomes[name] = merge_outcomes(outcomes.get(name), outcome)
+                if outcome.gone and outcome.verified:  # The topology has left nothing on the switch.
+                    del remote.bridges[name], remote.changed_at_pass[name]
+                    any_removed = True
+        if any_removed:
+            self._save_switches()
+        if pass_changes.found is not None:
+            pass_changes.found = merge_observed_ovs(pass_changes.found, passes)
+        foreign_flows = dict(done.foreign_flows)
+        for remote_pass in passes:
+            foreign_flows.update(remote_pass.foreign_flows)
+        return replace(
+            done,
+            outcomes=outcomes,
+            desired=merge_desired(done.desired, passes),
+            ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
+            foreign_flows=foreign_flows,
+            changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
+        )
+
+    def _take_queued_changes(self, pass_changes: PassChanges) -> list[PassChanges]:
+        """Empty the queue of the switches' changes into `pass_changes`, and return its entries."""
         with self._lock:
             queued = self._pass_changes
             self._pass_changes = []
@@ -225,32 +259,7 @@ class RemoteSwitches(Watcher):
             pass_changes.meters += entry.meters
             for bridge, count in entry.flow_mods.items():
                 pass_changes.sent(bridge, count)
-        outcomes = dict(done.outcomes)
-        passes = []
-        any_removed = False
-        for place, remote in self._remotes.items():
-            last = remote.loop.snapshot().last_pass
-            passes.append(restrict_to_declared(last, remote.declared))
-            for name in list(remote.of):
-                outcome = _outcome(place, remote, name, last)
-                outcomes[name] = merge_outcomes(outcomes.get(name), outcome)
-                if outcome.gone and outcome.verified:
-                    del remote.of[name], remote.since[name]
-                    any_removed = True
-        if any_removed:
-            self._save_switches()
-        if pass_changes.found is not None:
-            pass_changes.found = merge_observed_ovs(pass_changes.found, passes)
-        return replace(
-            done,
-            outcomes=outcomes,
-            desired=merge_desired(done.desired, passes),
-            ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
-            foreign_flows={
-                bridge: count for result in (done, *passes) for bridge, count in result.foreign_flows.items()
-            },
-            changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
-        )
+        return queued
 
     def close(self) -> None:
         """Stop the reconcile loops of all remote switches, without removing their configuration."""
@@ -304,9 +313,9 @@ class RemoteSwitches(Watcher):
         for name, (stored, switches) in self._switches_by_topology.items():
             for place, switch in switches.items():
                 if switch.manager == self._host:
-                    before, parts = managed.get(place, (switch, {}))
+                    before, topologies = managed.get(place, (switch, {}))
                     sessions = {**before.sessions, **switch.sessions}
-                    managed[place] = switch._replace(sessions=sessions), {**parts, name: stored}
+                    managed[place] = switch._replace(sessions=sessions), {**topologies, name: stored}
         return managed
 
     def _switches_of(self, name: str, stored: Stored) -> Mapping[str, RemoteSwitch]:
@@ -327,28 +336,34 @@ class RemoteSwitches(Watcher):
         run = partial(self._run, place, connections.loop)
         name = f"reconcile-{place}"
         thread = threading.Thread(target=run, name=name, daemon=True)
-        remote = _Remote(connections, switch, thread, bridges, since=dict.fromkeys(bridges, 0))
+        remote = _Remote(connections, switch, thread, bridges, changed_at_pass=dict.fromkeys(bridges, 0))
         self._remotes[place] = remote
         return remote
 
-    def _update_topologies(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
+    def _update_topologies(self, place: str, remote: _Remote, topologies: Mapping[str, Stored]) -> None:
         """Record which topologies use a remote switch, and reconcile the switch if any have changed."""
-        names = remote.parts.keys() | parts.keys()
-        changed = [name for name in names if remote.parts.get(name) is not parts.get(name)]
+        names = remote.topologies.keys() | topologies.keys()
+        changed = [name for name in names if remote.topologies.get(name) is not topologies.get(name)]
         if not changed:
             return
-        remote.since |= dict.fromkeys(changed, remote.loop.begun())
-        remote.parts = dict(parts)
-        old_bridges = dict(remote.of)
-        remote.of |= {name: _bridge_owners(place, parts[name].topology) for name in changed if name in parts}
-        if old_bridges != remote.of:
+        remote.changed_at_pass |= dict.fromkeys(changed, remote.loop.begun())
+        remote.topologies = dict(topologies)
+        old_bridges = dict(remote.bridges)
+        remote.bridges |= {
+            name: _bridge_owners(place, topologies[name].topology) for name in changed if name in topologies
+        }
+        if old_bridges != remote.bridges:
             self._save_switches()
         remote.loop.mark()
 
     def _save_switches(self) -> None:
         """Record on disk which topologies use each remote switch. Call this before modifying a switch."""
         self._leftovers.write(
-            {place: (remote.switch, remote.of) for place, remote in self._remotes.items() if remote.of}
+            {
+                place: (remote.switch, remote.bridges)
+                for place, remote in self._remotes.items()
+                if remote.bridges
+            }
         )
 
     def _run(self, place: str, loop: Loop) -> None:
@@ -392,10 +407,10 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
 
     The result's field `gone` says whether the topology has stopped using the switch.
     """
-    stored = remote.parts.get(name)
-    bridges = remote.of[name]
+    stored = remote.topologies.get(name)
+    bridges = remote.bridges[name]
     generation = 0 if stored is None else stored.generation
-    if last.number <= remote.since[name] and remote.loop.snapshot().hang is None:
+    if last.number <= remote.changed_at_pass[name] and remote.loop.snapshot().hang is None:
         waiting = dict.fromkeys(bridges, f"the daemon has not checked switch {place} yet")
         return Outcome(generation, verified=False, failures={}, pending=waiting)
     if last.stale:

@@ -76,9 +76,10 @@ def check_unique_macs(subject: Subject) -> Iterator[Issue]:
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
         mac = subject.topology.endpoint_mac(placed.end)
-        key = (placed.interface.network, mac)
+        network = placed.interface.network
+        key = (network, mac)
         if key in seen:
-            message = f"MAC address {mac} is already used by endpoint '{seen[key]}' in network '{key[0]}'"
+            message = f"MAC address {mac} is already used by endpoint '{seen[key]}' in network '{network}'"
             path = (*placed.path, "mac") if placed.interface.mac else placed.path
             remedy = "choose another MAC address, or remove 'mac' to get a generated address"
             yield Issue(path, message, remedy + bond_hint(placed.end, seen[key]))
@@ -96,6 +97,7 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
         network = subject.network(placed.interface.network)
         keys = dict.fromkeys([(name, strip_prefix_length(text)) for text in placed.interface.ip], placed.end)
         is_unique = len(keys) == len(placed.interface.ip) and seen.keys().isdisjoint(keys)
+        # Most interfaces pass this quick test, which spares them the slow checks below.
         if is_unique and network is not None and _are_inside(placed.interface.ip, network.subnets):
             seen.update(keys)
             continue
@@ -108,23 +110,23 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
                 message = f"address {ip} is already used by endpoint '{seen[key]}' in network '{name}'"
                 yield Issue(path, message, "choose another address")
             seen.setdefault(key, placed.end)
-            if _is_special(ip):
-                if ip.is_multicast:
-                    address_kind = "multicast"
-                elif ip.is_loopback:
-                    address_kind = "loopback"
-                else:
-                    address_kind = "unspecified"
-                yield Issue(
-                    path,
-                    f"an interface cannot use the {address_kind} address {ip}",
-                    "choose a unicast address",
-                )
-                continue
-            containing_subnet = subnets.find(ip)
-            yield from _check_host_address(address, containing_subnet or address.network, path)
-            if subnets.subnets and not ip.is_link_local:
-                yield from _check_address_in_subnet(subject, placed, address, path, containing_subnet)
+            yield from _check_address(subject, placed, address, path, subnets)
+
+
+def _check_address(
+    subject: Subject, placed: PlacedInterface, address: AnyInterface, path: Path, subnets: SubnetIndex
+) -> Iterator[Issue]:
+    """Check that an address is a unicast host address, and that it fits the subnets of its network."""
+    ip = address.ip
+    special_kind = _find_special_kind(ip)
+    if special_kind is not None:
+        message = f"an interface cannot use the {special_kind} address {ip}"
+        yield Issue(path, message, "choose a unicast address")
+        return
+    containing_subnet = subnets.find(ip)
+    yield from _check_host_address(address, containing_subnet or address.network, path)
+    if subnets.subnets and not ip.is_link_local:
+        yield from _check_address_in_subnet(subject, placed, address, path, containing_subnet)
 
 
 def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
@@ -141,7 +143,8 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
         number, host_mask = as_numbers(text) or (0, 0)
         version = 6 if ":" in text else 4
         subnet = (version, number & ~host_mask, host_mask)
-        if subnet not in ordinary_subnets or not 0 < (number & host_mask) < host_mask:
+        host_bits = number & host_mask
+        if subnet not in ordinary_subnets or not 0 < host_bits < host_mask:
             return False
     return True
 
@@ -181,26 +184,37 @@ def check_subnets_disjoint(subject: Subject) -> Iterator[Issue]:
 
     Subnets of different tenants may overlap, because tenants are isolated from each other.
     """
-    tenants: dict[tuple[str, int], list[_DeclaredSubnet]] = {}
+    order = {name: position for position, name in enumerate(subject.topology.networks)}
+    for (tenant, _), subnets in _group_subnets(subject).items():
+        for pair in _find_overlaps(subnets):
+            # Report the subnet that comes later in the file.
+            earlier, later = sorted(pair, key=lambda entry: (order[entry.network], entry.number))
+            yield _build_overlap_issue(subject, tenant, earlier, later)
+
+
+def _group_subnets(subject: Subject) -> dict[tuple[str, int], list[_DeclaredSubnet]]:
+    """Group the subnets of all networks by tenant and IP version."""
+    groups: dict[tuple[str, int], list[_DeclaredSubnet]] = {}
     for name, network in subject.topology.networks.items():
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
             first = int(subnet.network_address)
             last = int(subnet.broadcast_address)
             declared = _DeclaredSubnet(first, last, name, number)
-            tenants.setdefault((network.tenant, subnet.version), []).append(declared)
-    order = {name: position for position, name in enumerate(subject.topology.networks)}
-    for (tenant, _), subnets in tenants.items():
-        widest: _DeclaredSubnet | None = None
-        # Of the subnets that begin at the same address, the widest comes first.
-        for span in sorted(
-            subnets, key=lambda entry: (entry.first, -entry.last, entry.network, entry.number)
-        ):
-            if widest is None or span.first > widest.last:
-                widest = span
-                continue
-            earlier, later = sorted((widest, span), key=lambda entry: (order[entry.network], entry.number))
-            yield _build_overlap_issue(subject, tenant, earlier, later)
+            groups.setdefault((network.tenant, subnet.version), []).append(declared)
+    return groups
+
+
+def _find_overlaps(subnets: list[_DeclaredSubnet]) -> Iterator[tuple[_DeclaredSubnet, _DeclaredSubnet]]:
+    """Yield (outer, inner) for each subnet that lies inside another. Subnets cannot overlap partly."""
+    # Sort by the first address. Of the subnets that begin at the same address, the widest comes first.
+    ascending = sorted(subnets, key=lambda entry: (entry.first, -entry.last, entry.network, entry.number))
+    outer: _DeclaredSubnet | None = None
+    for subnet in ascending:
+        if outer is not None and subnet.first <= outer.last:
+            yield outer, subnet
+        else:
+            outer = subnet
 
 
 def _build_overlap_issue(
@@ -233,8 +247,14 @@ def check_subnets_unicast(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def _is_special(ip: AnyAddress) -> bool:
-    return ip.is_multicast or ip.is_unspecified or ip.is_loopback
+def _find_special_kind(ip: AnyAddress) -> str | None:
+    if ip.is_multicast:
+        return "multicast"
+    if ip.is_loopback:
+        return "loopback"
+    if ip.is_unspecified:
+        return "unspecified"
+    return None
 
 
 def _check_host_address(address: AnyInterface, subnet: AnyNetwork, path: Path) -> Iterator[Issue]:
@@ -243,7 +263,7 @@ def _check_host_address(address: AnyInterface, subnet: AnyNetwork, path: Path) -
     RFC 1122 section 3.2.1.3 reserves both addresses in IPv4, but a /31 subnet is exempt (RFC 3021). In IPv6,
     the first address is the subnet-router anycast address (RFC 4291 section 2.6.1).
     """
-    if subnet.prefixlen >= subnet.max_prefixlen - 1:
+    if subnet.prefixlen >= subnet.max_prefixlen - 1:  # The subnet has only one or two addresses.
         return
     if address.ip == subnet.network_address:
         message = f"address {address.ip} is the network address of subnet {subnet}"

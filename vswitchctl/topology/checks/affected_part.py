@@ -46,6 +46,7 @@ class _Endpoint(NamedTuple):
     identifiers: frozenset[str]
     attachments: tuple[tuple[str, str], ...]
     is_ordinary: bool
+    """True if it sets only `ORDINARY_KEYS`, and each of its interfaces is linked to a bridge."""
 
 
 class EndpointIndex:
@@ -53,6 +54,7 @@ class EndpointIndex:
 
     def __init__(self, topology: Topology, previous: EndpointIndex | None = None) -> None:
         self.topology = topology
+        # VMs and namespaces are called endpoints, and all other nodes form the infrastructure.
         nodes = dict[str, Namespace | Vm]()
         infrastructure = dict[str, Node]()
         for name, node in topology.nodes.items():
@@ -72,11 +74,12 @@ class EndpointIndex:
                 end = second
             else:
                 end = ""
-            # This runs for every link on every write, and `split_end` is slower.
+            # Take 'web' from 'web:eth0'. This runs for every link on every write, and `split_end` is slower.
             name = end.partition(":")[0]
             links[name if name in nodes else ""].append(link)
             self.link_owners.append(name)
         sections = [getattr(topology, name) for name in LAYOUT_FIELDS if name not in ("nodes", "links")]
+        # The context is the whole layout apart from the endpoints and their links.
         self._context: list[Any] = [infrastructure, links[""], *sections]
         self.has_same_context: bool = previous is not None and all(
             map(is_equal_in_order, self._context, previous._context)
@@ -85,6 +88,20 @@ class EndpointIndex:
         old = previous.endpoints if previous is not None and self.has_same_context else {}
         self.endpoints: dict[str, _Endpoint] = {}
         self.changed: set[str] = old.keys() - nodes.keys()
+        """The names of the removed, added and edited endpoints."""
+        self._index_endpoints(nodes, links, old)
+        # One endpoint for each pair (network, bridge) that has endpoints.
+        self.representatives: Mapping[tuple[str, str], str] = {
+            pair: name for name, endpoint in self.endpoints.items() for pair in endpoint.attachments
+        }
+
+    def _index_endpoints(
+        self,
+        nodes: Mapping[str, Namespace | Vm],
+        links: defaultdict[str, list[Link]],
+        old: Mapping[str, _Endpoint],
+    ) -> None:
+        """Fill `endpoints`, reusing the unchanged entries of `old`, and add the others to `changed`."""
         for name, node in nodes.items():
             endpoint = old.get(name)
             if (
@@ -92,16 +109,12 @@ class EndpointIndex:
                 or endpoint.links != links[name]
                 or not is_equal_in_order(node, endpoint.node)
             ):
-                endpoint = _describe_endpoint(topology, name, node, links[name])
+                endpoint = _describe_endpoint(self.topology, name, node, links[name])
                 self.changed.add(name)
             elif endpoint.node is not node:
                 # Store the newer of the equal objects, because the next topology version probably reuses it.
                 endpoint = endpoint._replace(node=node, links=links[name])
             self.endpoints[name] = endpoint
-        # One endpoint for each pair (network, bridge) that has endpoints.
-        self.representatives: Mapping[tuple[str, str], str] = {
-            pair: name for name, endpoint in self.endpoints.items() for pair in endpoint.attachments
-        }
 
 
 def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collection[str]) -> Topology | None:
@@ -121,6 +134,7 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
     required_endpoints = [new.endpoints[name] for name in required if name in new.endpoints]
     for endpoint in changed + required_endpoints:
         identifiers |= endpoint.identifiers
+    # An endpoint is affected if it shares a name or an address with one of those endpoints or references.
     unaffected = {
         name
         for name, endpoint in new.endpoints.items()
