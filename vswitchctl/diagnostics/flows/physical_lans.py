@@ -62,9 +62,9 @@ class LanPaths:
             for route in topology.routers[name].routes
         )
         if fields.get("dl_dst") == topology.nat_host_mac(network):  # The frame comes from the outside.
-            outside_address = fields.get("nw_src")
+            outside_address = fields.get("nw_src", "")
         elif fields.get("dl_dst", "") in next_hop_macs:  # The frame goes to the outside.
-            outside_address = fields.get("nw_dst")
+            outside_address = fields.get("nw_dst", "")
         else:
             return False
         return any(

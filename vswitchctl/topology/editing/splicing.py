@@ -7,7 +7,7 @@ positions. No comment is deleted. If its value goes away, the comment stays on a
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Container, Hashable
 from typing import Any, NamedTuple
 
 from vswitchctl.errors import UserError
@@ -219,7 +219,7 @@ class _Splicer:
         return self._style.lines(wanted.key, wanted.value, neighbour if is_alike else None)
 
 
-def _group_into_runs(plan: list[_Wanted], staying: Container[int]) -> defaultdict[int, list[_Wanted]]:
+def _group_into_runs(plan: list[_Wanted], staying: Container[Hashable]) -> defaultdict[int, list[_Wanted]]:
     """Map the index of each entry that stays to that entry, followed by the new and moved ones behind it."""
     runs = defaultdict[int, list[_Wanted]](list)
     leader = _TOP

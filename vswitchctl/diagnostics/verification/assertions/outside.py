@@ -79,7 +79,7 @@ def privately_forwarded(topology: Topology, network: str) -> Ranges:
         is_private = forward.host_address and single_addresses([forward.host_address]) - _PUBLIC
         if not is_private:
             continue
-        ports = [forward.port]
+        ports: list[int | str] = [forward.port]
         for target in forward.to:
             _, target_port = split_port(topology, target)
             ports.append(target_port or forward.port)
