@@ -144,6 +144,7 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
     router = Holder(Owner("site", "routers/edge"))
     loop = SimpleNamespace(snapshot=lambda: Snapshot(holders=InstalledHolders({1: router})))
     standby = nat_standby.NatStandby(dict, loop, None, None)
+    local = nat_standby.LocalRouter(router, 1, SimpleNamespace(floating=()), None)
     copy = nat_standby._Copy("hv1")
 
     def copy_after_an_hour(**change) -> None:
@@ -152,7 +153,7 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
         switch.ovs.appctl("time/warp", "3600000")
         reply = Leaving(reading="1", since=copy.reading), TransferredConnections(**change)
         monkeypatch.setattr(nat_standby, "request_connections", lambda *_: reply)
-        copy = standby._transfer(switch.conntrack, router, 1, copy, ())
+        copy = standby._transfer(switch.conntrack, local, copy, is_active=False)
 
     copy_after_an_hour(connections=(TCP,))
     for _ in range(26):

@@ -31,6 +31,8 @@ ALLOWED_PATCHES = {
         "sys.modules",
         "sys.path",
     },
+    # The command line runs a user's Python file as Python would, and restores these afterwards.
+    "vswitchctl/topology/formats/python_source.py": {"sys.argv", "sys.modules", "sys.path"},
 }
 """A patch needs a defect or a measurement as its reason, and its library needs an upper version bound."""
 

@@ -199,7 +199,7 @@ def test_every_error_of_a_document_is_a_line_with_its_place(cli: CommandLine) ->
             ("pair.yaml", "-o", "t.pdf"),
             "the suffix '.pdf' is unknown; use an output file with one of these suffixes: .svg, .png",
         ),
-        (("pair.yaml", "-o", "none/t.svg"), "error: none/t.svg: No such file or directory"),
+        (("pair.yaml", "-o", "none/t.svg"), "error: cannot write none/t.svg: No such file or directory"),
         (
             ("pair.yaml", "-o", "t.svg", "--format", "terminal"),
             "the format 'terminal' cannot be written to a file",
