@@ -31,7 +31,7 @@ class DeletePortCommand(ChangeCommand):
         if key.name not in rows.ports:
             return
         row, bridge = rows.ports[key.name]
-        if bridge is None or bridge is not rows.bridges.get(key.bridge):
+        if bridge is not rows.bridges.get(key.bridge) or bridge is None:
             return
         self.require_owned(row, f"port '{key.name}'")
         remaining = {
