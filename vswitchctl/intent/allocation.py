@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_interface
-from itertools import chain
+from itertools import chain, islice
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -122,7 +122,7 @@ def _allocate(
         used.add(users[name], number)
     local = [name for name, host in users.items() if host != EVERYWHERE]
     everywhere = [name for name, host in users.items() if host == EVERYWHERE]
-    # If two users have the same stored number, the one that needs it on a single host keeps it.
+    # If two users have the same stored number, a user on a single host takes precedence.
     for name in chain(local, everywhere):
         if name in numbers or name not in kept:
             continue
@@ -201,30 +201,37 @@ def zone_users(topology: Topology) -> Mapping[str, str]:
     places = placement(topology)
     has_hosts = bool(topology.hosts)
     users = {
-        end: EVERYWHERE if has_hosts and may_move else places.get(node, HOME)
-        for end, (_, node, may_move, _) in filtered_interfaces(topology).items()
+        end: EVERYWHERE if has_hosts and interface.may_move else places.get(interface.node, HOME)
+        for end, interface in filtered_interfaces(topology).items()
     }
     routers = (name for name, router in topology.routers.items() if router.outside is not None)
     return users | dict.fromkeys(map(Section.ROUTERS.id, routers), EVERYWHERE)
 
 
 def separate_joined_zones(members: Mapping[str, tuple[JoinedNic, ...]]) -> dict[str, tuple[JoinedNic, ...]]:
-    """Replace the zone of each joined NIC that shares it with a NIC of another topology.
+    """Return the joined NICs of each topology, with no conntrack zone shared between two topologies.
 
-    The host of a NIC chooses its zone, and sees only its own topologies. A host that runs both topologies
-    uses the replacement for itself, which works because a migration copies connections by interface.
+    A joined NIC is a VM's NIC that has joined a network through libvirt. Its host chooses its zone, and knows
+    only the topologies that run there, so two hosts can choose the same zone in different topologies.
+
+    On a host that runs both topologies, the alphabetically first topology keeps the zone, and the other gets
+    an unused zone. Only this host uses the replacement. That is safe, because a migration copies connections
+    by interface and not by zone.
     """
     zones = {topology: {nic.zone for nic in nics} for topology, nics in members.items()}
     used = set[int]().union(*zones.values())
+    # All topologies draw from this one iterator, so that no replacement is handed out twice.
+    unused_zones = (zone for zone in reversed(ZONES) if zone not in used)
     zones_of_earlier_topologies = set[int]()
     separated = dict(members)
-    free = (zone for zone in reversed(ZONES) if zone not in used)
     for topology in sorted(members):
         colliding = sorted(zones[topology] & zones_of_earlier_topologies)
-        replaced = dict(zip(colliding, free, strict=False))
-        if replaced:
-            nics = members[topology]
-            separated[topology] = tuple(nic._replace(zone=replaced.get(nic.zone, nic.zone)) for nic in nics)
+        new_zones = islice(unused_zones, len(colliding))
+        replacements = dict(zip(colliding, new_zones, strict=False))  # The unused zones may run out.
+        if replacements:
+            separated[topology] = tuple(
+                nic._replace(zone=replacements.get(nic.zone, nic.zone)) for nic in members[topology]
+            )
         zones_of_earlier_topologies |= zones[topology]
     return separated
 
@@ -347,10 +354,12 @@ def _resources_of_nodes(_: Topology, appended: Appended[_NodeResources]) -> _Nod
     """Return the resources of all nodes. If nodes were only appended, extend the earlier result."""
     resources = list(appended.earlier or [])
     for name, node in appended.entries:
+        # Most nodes are VMs. Comparing the type spares them `isinstance`, which is slow for pydantic models.
         is_vm = type(node) is Vm
-        if is_vm or not isinstance(node, Spanning):
-            for resource in _node_resources(name, node):
-                resources.append(_NodeResource(name, resource, Section.NODES.id(name), is_vm))
+        if not is_vm and isinstance(node, Spanning):
+            continue  # An overlay or a physical LAN is on no single host, and reserves nothing as a node.
+        for resource in _node_resources(name, node):
+            resources.append(_NodeResource(name, resource, Section.NODES.id(name), is_vm))
     return resources
 
 

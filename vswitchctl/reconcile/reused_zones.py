@@ -161,6 +161,8 @@ class Zones:
         claim = _find(self._claims(zone), user)
         if self._appctl is None or former is None or claim is None or zone in self._mixed:
             return None
+        if not claim.is_same_object(former):
+            return None
         subnets = claim.reassigned_subnets(former)
         if not subnets:
             return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, Final
 
 from typer.core import TyperCommand, TyperGroup
@@ -62,6 +63,27 @@ def write_examples(ctx: Any, formatter: Any) -> None:
             formatter.write_dl(rows, col_max=max(len(line) for line, _ in rows))
 
 
+def _find_ambiguous_filter(ctx: Any) -> str | None:
+    """Return the name of a listing's filter parameter if its value may mean "all objects", or else None.
+
+    In `flows list`, the word "list" is either a name or means "all". With --flush or --show, it is a name.
+    """
+    parameter = LISTING_COMMANDS.get(command_words(ctx))
+    if not parameter or ctx.params.get("flush") or ctx.params.get("show"):
+        return None
+    return parameter if ctx.params.get(parameter) in READ_VERBS else None
+
+
+def _warn_if_output_file_is_a_format(ctx: Any) -> None:
+    """Warn about `-o json` or `-o yaml` in a command whose option -o names the output file."""
+    output = str(ctx.params.get("output"))
+    if output in DATA_FORMATS and "json" in ctx.params:
+        note_line(
+            f"this command uses -o for the output file, so the output goes to a file named '{output}'. "
+            f"For {output.upper()} output, use --{output}"
+        )
+
+
 class Command(TyperCommand):
     """A CLI command that accepts alternative spellings of its arguments.
 
@@ -108,8 +130,10 @@ class Command(TyperCommand):
         words = split_words(args, declared_options(self))
         given = 0
         for word in words:
-            if word.option == "--":  # Everything after this separator is an argument.
-                given += len(word.typed) - 1
+            if word.option == "--":
+                # This item holds the separator and the rest of the line, which has only arguments.
+                _separator, *arguments = word.typed
+                given += len(arguments)
             elif word.option is None:
                 given += 1
         return given < len(self._arguments)
@@ -119,24 +143,15 @@ class Command(TyperCommand):
             return self._run(ctx)
 
     def _run(self, ctx: Any) -> Any:
-        filter_parameter = LISTING_COMMANDS.get(command_words(ctx))
-        word = ctx.params.get(filter_parameter) if filter_parameter else None
-        # In `flows list`, "list" is either a name or means "all". With --flush or --show, it is a name.
-        may_mean_all = word in READ_VERBS and not ctx.params.get("flush") and not ctx.params.get("show")
-        self._resolve_topologies(ctx, skip=filter_parameter if may_mean_all else None)
-        output = str(ctx.params.get("output"))
-        if output in DATA_FORMATS and "json" in ctx.params:
-            note_line(
-                f"this command uses -o for the output file, so the output goes to a file named '{output}'. "
-                f"For {output.upper()} output, use --{output}"
-            )
-        try:
+        ambiguous_filter = _find_ambiguous_filter(ctx)
+        self._resolve_topologies(ctx, skip=ambiguous_filter)
+        _warn_if_output_file_is_a_format(ctx)
+        if ambiguous_filter is None:
             return super().invoke(ctx)
-        except NotFound:
-            if not may_mean_all:
-                raise
-        # The argument "list" matched no object, so run the command again without that argument.
-        ctx.params[filter_parameter] = None
+        # Try the word as a name first. If no object has that name, run the command without the filter.
+        with suppress(NotFound):
+            return super().invoke(ctx)
+        ctx.params[ambiguous_filter] = None
         return super().invoke(ctx)
 
     def _resolve_topologies(self, ctx: Any, skip: str | None) -> None:

@@ -53,7 +53,7 @@ def resolve_destination(
     """Return the address that the source gets for a DNS name, or '' if the text is no such name."""
     name = as_dns_name(text)
     network = source.topology.networks.get(source.network)
-    if not name or not source.is_end or network is None:
+    if not name or not source.is_endpoint or network is None:
         return ""
     if named_nodes(hosts.names.intent, text or ""):  # The name of a node takes precedence.
         return ""

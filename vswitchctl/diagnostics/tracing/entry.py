@@ -30,7 +30,7 @@ class Sender:
     - `end` is the name of the source, such as 'web1:eth0' or 'wan'.
     - `via` names the Linux bridge that the packet crosses first, if any.
     - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
-    - `inside` names the network of the source, if known.
+    - `arrival_network` names the network in which the packet arrives, if known.
 
     The last two fields are empty if the source is a VM or a namespace.
     """
@@ -41,14 +41,14 @@ class Sender:
     port: int
     via: str = ""
     entity: str = ""
-    inside: str = ""
+    arrival_network: str = ""
 
     @property
     def topology(self) -> Topology:
         return self.stored.topology
 
     @property
-    def is_end(self) -> bool:
+    def is_endpoint(self) -> bool:
         """Check whether the sender is an endpoint, which is an interface of a VM or of a namespace."""
         return not self.entity
 
@@ -66,7 +66,7 @@ class Sender:
         This is normally the interface's own MAC address. Port security may require a different MAC address,
         for example for a VRRP virtual IP.
         """
-        interface = self.topology.interface(self.end) if self.is_end else None
+        interface = self.topology.interface(self.end) if self.is_endpoint else None
         if interface is None or not address or address in self.addresses(ip_address(address).version):
             return self.mac
         allowed = [
@@ -77,8 +77,8 @@ class Sender:
 
     @property
     def network(self) -> str:
-        interface = self.topology.interface(self.end) if self.is_end else None
-        return self.inside if interface is None else interface.network
+        interface = self.topology.interface(self.end) if self.is_endpoint else None
+        return self.arrival_network if interface is None else interface.network
 
     @property
     def tenant(self) -> str:
@@ -88,7 +88,7 @@ class Sender:
     @property
     def ip_interfaces(self) -> tuple[str, ...]:
         """Return the IP addresses of the sender, with their prefix lengths."""
-        interface = self.topology.interface(self.end) if self.is_end else None
+        interface = self.topology.interface(self.end) if self.is_endpoint else None
         return () if interface is None else interface.ip
 
     def addresses(self, version: int) -> list[str]:
@@ -198,11 +198,13 @@ def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
     node = stored.topology.nodes.get(end)
     if isinstance(node, Uplink | LinuxBridge):
         entity = Section.NODES.id(end)
-        inside = node.network or ""
+        network = node.network or ""
     else:
         entity = owner.entity
-        inside = ""
-    return Sender(stored, end or split_entity(owner.entity).name, bridge, port, entity=entity, inside=inside)
+        network = ""
+    return Sender(
+        stored, end or split_entity(owner.entity).name, bridge, port, entity=entity, arrival_network=network
+    )
 
 
 def _require_sender_at(names: HostNames, bridge: str, port: int) -> Sender:

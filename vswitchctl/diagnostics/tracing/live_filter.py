@@ -48,7 +48,7 @@ class LiveFilter:
         self._can_filter_by_port = (
             self._source is not None
             and self._source.bridge != ""
-            and (not self._source.is_end or _keeps_in_port(names, self._source))
+            and (not self._source.is_endpoint or _keeps_in_port(names, self._source))
         )
 
     @property
@@ -153,12 +153,12 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     The ingress port normally identifies the sender. On a shared port, such as an uplink, the function
     compares the source MAC or IP address instead.
     """
-    has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
+    has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_endpoint else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
         has_port_to_itself = not source.via
         return has_port_to_itself or has_its_mac
     # On any other port, only an endpoint can be recognised, and only on a shared port of its topology.
-    if not source.is_end or entered.is_end or entered.topology.name != source.topology.name:
+    if not source.is_endpoint or entered.is_endpoint or entered.topology.name != source.topology.name:
         return False
     addresses = [*source.addresses(4), *source.addresses(6)]
     source_fields = [name for name in ("nw_src", "ipv6_src") if name in packet]

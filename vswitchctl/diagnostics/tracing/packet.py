@@ -1,10 +1,13 @@
-"""Build the header fields of a traced packet, as its source sends it."""
+"""Build the header fields of a traced packet, as its source sends it.
+
+A `Sender` describes either end of a trace: `source` sends the packet, and `to` is its destination.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_interface, ip_network
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
 from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, PORT_PROTOCOLS, Connection
@@ -72,19 +75,24 @@ class Packet:
     @property
     def dhcp_client(self) -> Literal["src", "dst", ""]:
         """Return which side of the packet is a DHCP client that needs no leased address, or ''."""
-        for client, server in (("src", "dst"), ("dst", "src")):
-            ports = self.fields.get(f"udp_{client}"), self.fields.get(f"udp_{server}")
-            address = self.fields.get(f"nw_{client}") or self.fields.get(f"ipv6_{client}", "")
-            if ports in _DHCP_PORTS and (address in _WITHOUT_ADDRESS or _is_link_local(address)):
-                return "src" if client == "src" else "dst"
+        if self._is_dhcp_client("src", server_side="dst"):
+            return "src"
+        if self._is_dhcp_client("dst", server_side="src"):
+            return "dst"
         return ""
 
-    def turned(self, source: Sender, to_mac: str) -> Packet:
-        """Build the reply to this packet, with sender `source` and destination MAC address `to_mac`."""
+    def _is_dhcp_client(self, side: str, *, server_side: str) -> bool:
+        """Check one side of the packet for `dhcp_client`. A side is a field suffix, 'src' or 'dst'."""
+        ports = self.fields.get(f"udp_{side}"), self.fields.get(f"udp_{server_side}")
+        address = self.fields.get(f"nw_{side}") or self.fields.get(f"ipv6_{side}", "")
+        return ports in _DHCP_PORTS and (address in _WITHOUT_ADDRESS or _is_link_local(address))
+
+    def build_reply(self, replier: Sender, to_mac: str) -> Packet:
+        """Build the reply to this packet, which `replier` sends to the MAC address `to_mac`."""
         fields = {_opposite_field(name): value for name, value in self.fields.items()}
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
-        is_uplink = isinstance(source.topology.nodes.get(source.end), Uplink)
-        fields |= {"dl_src": OUTSIDE_MAC if is_uplink else source.mac_of(address), "dl_dst": to_mac}
+        is_uplink = isinstance(replier.topology.nodes.get(replier.end), Uplink)
+        fields |= {"dl_src": OUTSIDE_MAC if is_uplink else replier.mac_of(address), "dl_dst": to_mac}
         # Remove the VLAN tag from the reply, because the replying endpoint may use a different VLAN.
         fields.pop("dl_vlan", None)
         # 0 and 129 are the types of an echo reply.
@@ -224,37 +232,79 @@ def _service_mac(source: Sender, address: str) -> str:
     network = source.network
     if address not in addresses_of_service(topology, network):
         return ""
-    is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
-    return topology.gateway_mac(network) if is_gateway else topology.service_mac(network)
+    if _is_router_address(source, address):
+        return topology.gateway_mac(network)
+    return topology.service_mac(network)
+
+
+def _is_router_address(source: Sender, address: str) -> bool:
+    """Check whether a router has this address as the gateway of the sender's network."""
+    topology = source.topology
+    return source.network in router_of(topology) and address in topology.networks[source.network].gateway
 
 
 def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Return the MAC address of the next hop, which is the destination or the network's gateway."""
+    """Return the MAC address of the next hop, which is the destination or the network's gateway.
+
+    `address` is empty for a frame without IP addresses.
+    """
     topology = source.topology
     network = source.network
-    translated = address and outer_owner(topology, address) is not None
-    if translated and network in group_routers_by_outside_network(topology):
+    is_nat_address = bool(address) and outer_owner(topology, address) is not None
+    if is_nat_address and network in group_routers_by_outside_network(topology):
+        # In an outside network, the router itself receives the packets for its NAT addresses.
         return topology.gateway_mac(network)
-    is_on_link = address and _is_in_own_subnet(source, address)
-    is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
-    if to is None and is_on_link and not is_gateway:
-        holders = possible_holders(topology, network, address)
-        if holders:
-            raise UserError(
-                f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
-                (
-                    f"specify the endpoint as the destination, for example: vswitchctl trace {source.end} "
-                    f"{holders[0]} --packet ip_dst={address}"
-                ),
-            )
-        if exits_to_undeclared(source):
-            return UNDECLARED_HOST_MAC
+    if to is None:
+        return _next_hop_mac_by_address(source, address)
+    is_same_network = to.topology.name == topology.name and to.network == network
+    if is_same_network and not is_nat_address:
+        return to.mac
+    return _find_gateway_mac(source) or to.mac
+
+
+def _next_hop_mac_by_address(source: Sender, address: str) -> str:
+    """Return the MAC address of the next hop towards an address that is not a known endpoint."""
+    is_on_link = bool(address) and _is_in_own_subnet(source, address)
+    if is_on_link and not _is_router_address(source, address):
+        return _undeclared_neighbour_mac(source, address)
+    gateway_mac = _find_gateway_mac(source)
+    if gateway_mac is None:
         raise UserError(
-            f"no declared endpoint in network {network} has the address {address}",
+            (
+                f"endpoint '{source.end}' has no route to address {address}, because network "
+                f"{source.network} has no gateway"
+            ),
             "specify the destination MAC address with --packet dl_dst=MAC",
         )
-    if to is not None and to.topology.name == topology.name and to.network == network and not translated:
-        return to.mac
+    return gateway_mac
+
+
+def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
+    """Return a placeholder MAC address for an undeclared device in the sender's subnet.
+
+    Raise UserError if the address is a virtual IP, or if the network cannot contain undeclared devices.
+    """
+    holders = possible_holders(source.topology, source.network, address)
+    if holders:
+        raise UserError(
+            f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
+            (
+                f"specify the endpoint as the destination, for example: vswitchctl trace {source.end} "
+                f"{holders[0]} --packet ip_dst={address}"
+            ),
+        )
+    if not exits_to_undeclared(source):
+        raise UserError(
+            f"no declared endpoint in network {source.network} has the address {address}",
+            "specify the destination MAC address with --packet dl_dst=MAC",
+        )
+    return UNDECLARED_HOST_MAC
+
+
+def _find_gateway_mac(source: Sender) -> str | None:
+    """Return the MAC address of the sender's gateway, or None if the sender has no gateway."""
+    topology = source.topology
+    network = source.network
     if network in router_of(topology) and any(
         is_routed(topology.networks[network], cidr) for cidr in source.ip_interfaces
     ):
@@ -264,15 +314,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
         gateways = topology.networks[network].gateway
         if interface.network == network and any(str(ip_interface(ip).ip) in gateways for ip in interface.ip):
             return topology.endpoint_mac(end)
-    if to is None:
-        raise UserError(
-            (
-                f"endpoint '{source.end}' has no route to address {address}, because network {network} has "
-                "no gateway"
-            ),
-            "specify the destination MAC address with --packet dl_dst=MAC",
-        )
-    return to.mac
+    return None
 
 
 def _is_link_local(address: str) -> bool:
@@ -290,16 +332,15 @@ def _link_local_mac(source: Sender, address: str, to: Sender | None) -> str:
     return gateway if to is None else to.mac
 
 
-def reply_destination_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
+def reply_destination_mac(replier: Sender, address: str, requester: Sender, request: Packet) -> str:
     """Return the destination MAC address of the reply to a traced packet.
 
-    `to` is the endpoint that received the packet and now replies. `address` is the destination IP address of
-    the reply.
+    `requester` has sent the packet `request`, and `replier` sends the reply to the IP address `address`.
     """
-    if source.is_end:
-        return next_mac(to, address, source)
-    if address and not _is_link_local(address) and not _is_in_own_subnet(to, address):
-        return next_mac(to, address, None)
+    if requester.is_endpoint:
+        return next_mac(replier, address, to=requester)
+    if address and not _is_link_local(address) and not _is_in_own_subnet(replier, address):
+        return next_mac(replier, address, to=None)
     # Within one subnet, a reply goes directly to the MAC address that sent the request.
     return request.fields.get("dl_src", OUTSIDE_MAC)
 
@@ -325,22 +366,35 @@ def _header_order(name: str) -> int:
 
 
 def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
-    if not source.is_end:
+    if not source.is_endpoint:
         return _build_outside_headers(request, headers, source, to)
-    is_plain_frame = request.protocol == "any" or (
-        protocol_word(headers) in ("", "arp") and "dl_type" in headers
-    )
-    if is_plain_frame:
+    if request.protocol == "any":
         return _build_frame_headers(request, headers, source, to)
-    if protocol_word(headers) == "arp":
-        sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
-        return {"dl_src": source.mac, "dl_dst": BROADCAST} | sender | headers
-    version, source_address, peer = _choose_addresses(request, headers, source, to)
-    fields = _build_ip_headers(request, headers, version, {"src": source_address, "dst": peer})
+    protocol = protocol_word(headers)
+    # If the user has set the EtherType and no IP protocol, the frame needs only its MAC addresses.
+    if "dl_type" in headers and not _is_ip_keyword(protocol):
+        return _build_frame_headers(request, headers, source, to)
+    if protocol == "arp":
+        return _build_arp_headers(headers, source)
+    addresses = _choose_addresses(request, headers, source, to)
+    fields = _build_ip_headers(request, headers, addresses)
     fields["dl_src"] = source.mac
     if "dl_dst" not in headers:
-        fields["dl_dst"] = next_mac(source, peer, to)
+        fields["dl_dst"] = next_mac(source, addresses.destination, to)
     return fields | _without_ip(headers)
+
+
+def _is_ip_keyword(word: str) -> bool:
+    """Check whether the result of `protocol_word` stands for an IP packet, as 'ip' and 'tcp6' do."""
+    return word not in ("", "arp")
+
+
+def _build_arp_headers(headers: Headers, source: Sender) -> Headers:
+    defaults = {"dl_src": source.mac, "dl_dst": BROADCAST}
+    if "arp_spa" in headers:
+        # The sender's IP address comes with a hardware address, which is the source of the frame.
+        defaults["arp_sha"] = headers.get("dl_src", source.mac)
+    return defaults | headers
 
 
 def _without_ip(headers: Headers) -> Headers:
@@ -353,21 +407,29 @@ def _build_frame_headers(
 ) -> Headers:
     if to is None and "dl_dst" not in headers:
         headers = headers | {"dl_dst": next_mac(source, request.to or "", None)}
-    mac = to.mac if to is not None and to.is_end else ""
+    mac = to.mac if to is not None and to.is_endpoint else ""
     return {"dl_type": EXPERIMENTAL_ETHERTYPE, "dl_src": source.mac, "dl_dst": mac} | headers
 
 
-def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
-    """Build the IP and transport headers of a traced packet.
+class _IpAddresses(NamedTuple):
+    version: int
+    source: str
+    destination: str
 
-    `ends` holds the source and destination IP addresses. A protocol in `headers` overrides the protocol in
-    `request`.
-    """
+
+def _build_ip_headers(request: TraceRequest, headers: Headers, addresses: _IpAddresses) -> Headers:
+    """Build the IP and transport headers. A protocol in `headers` overrides the protocol in `request`."""
+    version = addresses.version
     field_prefix = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
     if word in ("", "ip", "ipv6"):
         word = keyword_for_ip_version("ip" if "nw_proto" in headers else request.protocol, version)
-    fields = {word: "", "nw_ttl": TTL, **{f"{field_prefix}_{end}": text for end, text in ends.items()}}
+    fields = {
+        word: "",
+        "nw_ttl": TTL,
+        f"{field_prefix}_src": addresses.source,
+        f"{field_prefix}_dst": addresses.destination,
+    }
     if word in _ECHO:
         fields |= _ECHO[word]
     protocol = word.removesuffix("6")
@@ -388,7 +450,7 @@ _ECHO = {"icmp": {"icmp_type": "8"}, "icmp6": {"icmpv6_type": "128"}}
 
 def _choose_addresses(
     request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
-) -> tuple[int, str, str]:
+) -> _IpAddresses:
     """Choose the IP version, the source address and the destination address of the packet."""
     family = request.version or _infer_ip_version(headers)
     for version, field_prefix in ((4, "nw"), (6, "ipv6")):
@@ -409,10 +471,10 @@ def _choose_addresses(
         else:
             peers = []
         peers = [text for text in peers if ip_address(text).version == version]
-        if peers and _is_link_local(peers[0]) and "ipv6_src" not in headers and source.is_end:
+        if peers and _is_link_local(peers[0]) and "ipv6_src" not in headers and source.is_endpoint:
             sources = [link_local_address(source.mac)]
         if sources and peers:
-            return version, sources[0], peers[0]
+            return _IpAddresses(version, source=sources[0], destination=peers[0])
     if to is None and request.to is None:
         raise UserError(
             "the packet needs a destination",
@@ -444,31 +506,43 @@ def _build_outside_headers(
     request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
 ) -> Headers:
     """Build the headers of a packet that comes from outside the topology, for example via an uplink."""
-    fields = {"dl_src": OUTSIDE_MAC}
-    if "dl_type" not in headers and protocol_word(headers) != "arp":
-        version = request.version or _infer_ip_version(headers) or 4
-        field_prefix = "nw" if version == 4 else "ipv6"
-        addresses = to.addresses(version) if to is not None else []
-        peer = headers.get(f"{field_prefix}_dst") or address_of(request.to) or next(iter(addresses), "")
-        if f"{field_prefix}_src" not in headers:
-            raise UserError(
-                "the packet needs a source IP address",
-                "specify the source address, for example: --packet ip_src=198.51.100.1",
-            )
-        if not peer:
-            raise UserError(
-                "the packet needs a destination IP address",
-                "specify a destination endpoint that has an IP address, or set ip_dst in --packet",
-            )
-        fields |= _build_ip_headers(
-            request, headers, version, {"src": headers[f"{field_prefix}_src"], "dst": peer}
-        )
+    defaults = {"dl_src": OUTSIDE_MAC}
+    is_to_nat_address = False
+    is_ip_packet = "dl_type" not in headers and protocol_word(headers) != "arp"
+    if is_ip_packet:
+        addresses = _choose_outside_addresses(request, headers, to)
+        defaults |= _build_ip_headers(request, headers, addresses)
         headers = _without_ip(headers)
-    translated = outer_owner(source.topology, fields.get("nw_dst", "::")) is not None  # NAT is IPv4 only.
-    tag = {} if "dl_vlan" in headers else _ingress_vlan_header(source, to, translated)
+        if addresses.version == 4:  # NAT is IPv4 only.
+            is_to_nat_address = outer_owner(source.topology, addresses.destination) is not None
+    vlan_header = {} if "dl_vlan" in headers else _ingress_vlan_header(source, to, is_to_nat_address)
     if "dl_dst" not in headers:
-        fields["dl_dst"] = _entry_mac(with_vlan_network(source, tag | headers), to)
-    return fields | tag | headers
+        # On a trunk, the VLAN tag selects the network, on which the destination MAC address depends.
+        source_in_network = with_vlan_network(source, vlan_header | headers)
+        defaults["dl_dst"] = _entry_mac(source_in_network, to)
+    # The user's headers come last, so that they override the defaults.
+    return defaults | vlan_header | headers
+
+
+def _choose_outside_addresses(request: TraceRequest, headers: Headers, to: Sender | None) -> _IpAddresses:
+    """Choose the IP addresses of a packet from outside the topology. The user must set the source."""
+    version = request.version or _infer_ip_version(headers) or 4
+    field_prefix = "nw" if version == 4 else "ipv6"
+    endpoint_addresses = to.addresses(version) if to is not None else []
+    destination = (
+        headers.get(f"{field_prefix}_dst") or address_of(request.to) or next(iter(endpoint_addresses), "")
+    )
+    if f"{field_prefix}_src" not in headers:
+        raise UserError(
+            "the packet needs a source IP address",
+            "specify the source address, for example: --packet ip_src=198.51.100.1",
+        )
+    if not destination:
+        raise UserError(
+            "the packet needs a destination IP address",
+            "specify a destination endpoint that has an IP address, or set ip_dst in --packet",
+        )
+    return _IpAddresses(version, source=headers[f"{field_prefix}_src"], destination=destination)
 
 
 def with_vlan_network(source: Sender, headers: Headers) -> Sender:
@@ -479,18 +553,18 @@ def with_vlan_network(source: Sender, headers: Headers) -> Sender:
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
     networks = [network for network, tag in trunk.items() if str(tag) == headers.get("dl_vlan")]
-    return replace(source, inside=networks[0]) if networks else source
+    return replace(source, arrival_network=networks[0]) if networks else source
 
 
-def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) -> Headers:
+def _ingress_vlan_header(source: Sender, to: Sender | None, is_to_nat_address: bool) -> Headers:
     """Choose the VLAN tag for a traced packet that arrives through an uplink.
 
-    `translated` is true if the packet is addressed to an external NAT address.
+    `is_to_nat_address` is true if the packet is addressed to an external NAT address.
     """
     node = source.topology.nodes.get(source.end)
     if isinstance(node, Uplink):
         outside_networks = group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
-        if translated and outside_networks:
+        if is_to_nat_address and outside_networks:
             return {"dl_vlan": str(node.trunk[min(outside_networks)])}
         if to is not None and to.network in node.trunk:
             return {"dl_vlan": str(node.trunk[to.network])}

@@ -117,7 +117,7 @@ class TraceService:
 
     def _trace_from(self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> TraceView:
         """Trace the packet from a known sender. If it is delivered and expects a reply, trace that too."""
-        if source.is_end:
+        if source.is_endpoint:
             for service in _traced_services():
                 request, headers = service.complete_request(request, headers, source.mac)
         to = _find_destination(hosts, source, request, headers)
@@ -217,8 +217,10 @@ def _trace_service_reply(
     end = service.endpoint(source.network)
     exit_ = walk.exits[end][0]
     entity = Section.NETWORKS.id(source.network)
-    server = Sender(source.stored, end, exit_.bridge, exit_.port, entity=entity, inside=source.network)
-    fields = packet.turned(source, to_mac="").fields
+    server = Sender(
+        source.stored, end, exit_.bridge, exit_.port, entity=entity, arrival_network=source.network
+    )
+    fields = packet.build_reply(source, to_mac="").fields
     fields |= service.reply_addresses(source.topology, source.network, packet.fields)
     reply, _ = _trace_direction(
         hosts, Packet(fields), server, source.end, _build_goal(server, source), request_walk=walk
@@ -260,7 +262,7 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
         packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
     connection = packet.connection
     client_address = "" if connection is None else connection.source
-    answer = packet.turned(to, reply_destination_mac(to, client_address, source, packet))
+    answer = packet.build_reply(to, reply_destination_mac(to, client_address, source, packet))
     reply, _ = _trace_direction(hosts, answer, to, source.end, _build_goal(to, source), request_walk=walk)
     return reply
 
@@ -376,7 +378,7 @@ def _endpoint_across_router(walk: Walk, source: Sender, address: str) -> str:
 
     Such a packet has passed NAT, or is an IPv6 packet from an uplink, which a router does not translate.
     """
-    if not walk.translations and source.is_end:
+    if not walk.translations and source.is_endpoint:
         return ""
     version = 4 if walk.translations else 6
     for end in walk.reached:

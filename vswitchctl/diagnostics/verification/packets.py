@@ -49,8 +49,8 @@ class SentPacket(Packet):
 
     other_protocol: str = ""
 
-    def turned(self, source: Sender, to_mac: str) -> SentPacket:
-        return SentPacket(super().turned(source, to_mac).fields, self.other_protocol)
+    def build_reply(self, replier: Sender, to_mac: str) -> SentPacket:
+        return SentPacket(super().build_reply(replier, to_mac).fields, self.other_protocol)
 
     @property
     def connection(self) -> Connection | None:

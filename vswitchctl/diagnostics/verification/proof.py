@@ -523,14 +523,16 @@ class _Proof:
         if not forth.delivered or one_way:
             return forth
         arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-        if not source.is_end or not to.is_end:
-            answer = arrived.turned(to, to.topology.gateway_mac(to.network))
+        if not source.is_endpoint or not to.is_endpoint:
+            answer = arrived.build_reply(to, to.topology.gateway_mac(to.network))
         elif forth.walk.translations:  # If NAT changed the request, reply to the translated address.
-            answer = arrived.turned(to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived))
+            answer = arrived.build_reply(
+                to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived)
+            )
         else:
             version = packet.ip_version
             by_gateway = not addressing and self._expectations.by_gateway(to.end, source.end, version)
-            answer = packet.turned(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
+            answer = packet.build_reply(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
         reply = yield from self._trace_direction(to, source, answer, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
@@ -590,7 +592,7 @@ class _Proof:
         walk = yield from walker.asking(source.bridge, source.port)
         self.unresolved.update(walk.unresolved)
         self.mirror_ports.update(walk.mirror_ports.values())
-        if source.is_end:
+        if source.is_endpoint:
             self.isolation.note(source.end, to, packet, walk)
         if walk.unfollowed or walk.is_cut_off:
             cut_off = TraceCutOff(describe_unfollowed(walk)) if walk.unfollowed else TraceCutOff()

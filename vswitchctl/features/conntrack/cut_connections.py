@@ -127,8 +127,10 @@ class Verdicts:
         if self._after is None or self._before.zones.get(router) != self._after.zones.get(successor):
             return True
         former = holder_of(self._before.topology, zone_entity(router))
-        subnets = holder_of(self._after.topology, zone_entity(successor)).reassigned_subnets(former)
-        return subnets is None or entry.concerns(subnets)
+        holder = holder_of(self._after.topology, zone_entity(successor))
+        if not holder.is_same_object(former):
+            return True
+        return entry.concerns(holder.reassigned_subnets(former))
 
     def _keeps_zone(self, user: str, successor: str) -> bool:
         if user not in self._keeps_zone_cache:

@@ -20,7 +20,7 @@ from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.features.mirrors.paths import Sensor, locate_sensor
 from vswitchctl.model.document.mirrors import Mirror
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.switch import SERVICE
+from vswitchctl.model.switch import SERVICE, SwitchNetwork
 from vswitchctl.model.switch_mirrors import (
     MirroredPort,
     MirroredSender,
@@ -45,31 +45,48 @@ class _Source(NamedTuple):
     endpoint: Endpoint
 
 
+class _SensorWithSources(NamedTuple):
+    sensor: Sensor
+    sources: list[_Source]
+
+
 @step(LAYOUT, link_index, all_endpoints, compare=True)
 def _sensors(
     layout: Topology, links: LinkIndex, endpoints: Mapping[str, Endpoint]
-) -> list[tuple[Sensor, list[_Source]]]:
+) -> list[_SensorWithSources]:
     """Return each sensor with its sources. The sensor of an empty port group has no sources."""
-    ends = sorted({source.mirror.to for source in list_declared_mirrors(layout)})
-    sensors: dict[str, tuple[Sensor, list[_Source]]] = {}
-    for end in ends:
-        sensor = locate_sensor(layout, links, end)
-        if sensor:
-            sensors[end] = sensor, []
+    sensors = _locate_sensors(layout, links)
     if not sensors:
         return []
-    for end, network, _, mirror in list_mirrored_interfaces(layout):
-        if mirror.to not in sensors:
+    sources_by_sensor: dict[str, list[_Source]] = {name: [] for name in sensors}
+    for mirrored in list_mirrored_interfaces(layout):
+        sensor = sensors.get(mirrored.mirror.to)
+        if sensor is None:
             continue
-        bridge = links.attached[network].get(end)
+        bridge = links.attached[mirrored.network].get(mirrored.name)
         if not bridge:
             continue
-        sensor, sources = sensors[mirror.to]
         connected = sensor.is_reachable_from(bridge) and not sensor.find_failed_tunnel(bridge, links.failed)
-        sources.append(
-            _Source(end, network, bridge, is_connected=connected, mirror=mirror, endpoint=endpoints[end])
+        source = _Source(
+            end=mirrored.name,
+            network=mirrored.network,
+            bridge=bridge,
+            is_connected=connected,
+            mirror=mirrored.mirror,
+            endpoint=endpoints[mirrored.name],
         )
-    return list(sensors.values())
+        sources_by_sensor[sensor.end].append(source)
+    return [_SensorWithSources(sensor, sources_by_sensor[name]) for name, sensor in sensors.items()]
+
+
+def _locate_sensors(layout: Topology, links: LinkIndex) -> dict[str, Sensor]:
+    """Return the sensors that are attached to an Open vSwitch bridge, keyed and sorted by name."""
+    sensors = {}
+    for name in sorted({declared.mirror.to for declared in list_declared_mirrors(layout)}):
+        sensor = locate_sensor(layout, links, name)
+        if sensor is not None:
+            sensors[name] = sensor
+    return sensors
 
 
 def _elect_flood_bridges(sensor: Sensor, sources: Iterable[_Source]) -> dict[str, str]:
@@ -129,8 +146,9 @@ def _describe_bridge(
     """Return the work of a bridge for a sensor, or None if the bridge has no port towards the sensor."""
     sensor_port = numbers.get((bridge, sensor.end))
     network = sensor.interface.network
-    next_hop = sensor.next_hops.get(bridge, "")
-    ofport = numbers.get((bridge, next_hop), sensor_port)
+    # The copies leave through the port to the next bridge if there is one, or else through the sensor's port.
+    next_hop = sensor.next_hops.get(bridge)
+    ofport = sensor_port if next_hop is None else numbers.get((bridge, next_hop), sensor_port)
     if ofport is None:
         return None
     links = tuple(_list_bridge_links(plan, numbers, bridge, network))
@@ -148,7 +166,7 @@ def _describe_bridge(
     for name in receiving:
         senders.update(_list_senders(plan, name, sources))
     floods = [
-        SharedFlood(name, plan.tags[name], elected[name] == bridge)
+        SharedFlood(name, plan.tags[name], is_elected=elected[name] == bridge)
         for name in sorted(receiving & elected.keys())
     ]
     return SwitchMirror(
@@ -163,7 +181,7 @@ def _describe_bridge(
 
 @step(_sensors, forwarding_plan, port_numbers, compare=True)
 def _bridge_mirrors(
-    sensors: Sequence[tuple[Sensor, list[_Source]]], plan: ForwardingPlan, numbers: PortNumbers
+    sensors: Sequence[_SensorWithSources], plan: ForwardingPlan, numbers: PortNumbers
 ) -> dict[str, tuple[SwitchMirror, ...]]:
     if not sensors:
         return {}
@@ -175,20 +193,30 @@ def _bridge_mirrors(
 
 
 def _flood_to_sensors(networks: SwitchNetworks, mirrors: Mapping[str, Sequence[SwitchMirror]]) -> None:
-    """Add the sensors to the flood lists. Each bridge copies the floods of its own DHCP service."""
+    """Add the sensors to the flood lists of the networks that have several inbound sources."""
     for bridge, bridge_mirrors in mirrors.items():
         for mirror in bridge_mirrors:
-            sensor = mirror.target.pseudo_port
-            for name, _, is_elected in mirror.floods:
-                network = networks.get((bridge, name))
-                if network is None:
-                    continue
-                split = []
-                for mesh, ports in network.split:
-                    copies_flood = is_elected or mesh == SERVICE
-                    split.append((mesh, (sensor, *ports) if copies_flood else ports))
-                flood = (sensor, *network.flood) if is_elected else network.flood
-                networks[bridge, name] = replace(network, flood=flood, split=tuple(split))
+            for flood in mirror.floods:
+                key = bridge, flood.network
+                if key in networks:
+                    networks[key] = _with_sensor(networks[key], mirror.target, is_elected=flood.is_elected)
+
+
+def _with_sensor(network: SwitchNetwork, target: MirrorTarget, *, is_elected: bool) -> SwitchNetwork:
+    """Return a bridge's network with a sensor in the flood lists whose frames the bridge must copy.
+
+    The elected bridge copies all floods. The other bridges copy only the floods of their own DHCP service,
+    because these frames never leave the bridge.
+    """
+    # A flood list holds port numbers. Output to this made-up number sends a copy towards the sensor.
+    copy_port = target.pseudo_port
+    # `split` has a separate flood list for the frames from each overlay, and for the DHCP service.
+    split = []
+    for overlay_id, ports in network.split:
+        must_copy = is_elected or overlay_id == SERVICE
+        split.append((overlay_id, (copy_port, *ports) if must_copy else ports))
+    flood = (copy_port, *network.flood) if is_elected else network.flood
+    return replace(network, flood=flood, split=tuple(split))
 
 
 # The amendment runs after the DHCP feature has added its flood lists.

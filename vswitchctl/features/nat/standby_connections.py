@@ -231,12 +231,12 @@ class NatStandby(Worker, Watcher):
         The copied connections belong to the former holder, and a refresh would write them back to conntrack.
         """
         for zone, former in self._zones.items():
-            subnets = zones[zone].reassigned_subnets(former) if zone in zones else None
-            # None means that the whole zone has changed hands, and [] that no subnet has.
-            if subnets != []:
+            is_same_router = zone in zones and zones[zone].is_same_object(former)
+            keeps_copies = is_same_router and not zones[zone].reassigned_subnets(former)
+            if not keeps_copies:
                 self._copies.pop(zone, None)
                 self._due.pop(zone, None)
-            if subnets is None:
+            if not is_same_router:
                 self._predecessors.pop(zone, None)
                 self._catch_up_ends.pop(zone, None)
         self._zones = zones

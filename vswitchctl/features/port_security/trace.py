@@ -45,7 +45,7 @@ _CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"
 def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
     """Return the interface that sent the packet, and the reason why port security dropped the packet."""
     vlan_interface = f"{source.end}.{fields.get('dl_vlan')}"
-    if source.is_end and source.topology.interface(vlan_interface) is not None:
+    if source.is_endpoint and source.topology.interface(vlan_interface) is not None:
         source = replace(source, end=vlan_interface)
     if step.table != PORT_SECURITY.id:
         field = "nw_src" if "nw_src" in fields else "ipv6_src"
@@ -81,13 +81,13 @@ def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str 
         reason = f"endpoint {source.end} may not send from IP address {fields[field]}"
     version = 6 if ":" in fields[field] else 4
     allowed = _allowed_addresses(source, version, fields)
-    if source.is_end and not allowed:
+    if source.is_endpoint and not allowed:
         return "; ".join((reason, f"the endpoint has no IPv{version} address"))
     return _with_alternatives(reason, allowed)
 
 
 def _allowed_macs(source: Sender) -> list[str]:
-    interface = source.topology.interface(source.end) if source.is_end else None
+    interface = source.topology.interface(source.end) if source.is_endpoint else None
     if interface is None:
         return []
     return list(dict.fromkeys([source.mac, *(pair.mac for pair in interface.allowed if pair.mac)]))
@@ -95,7 +95,7 @@ def _allowed_macs(source: Sender) -> list[str]:
 
 def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[str]:
     """Return the addresses that the interface may use together with the packet's source MAC address."""
-    interface = source.topology.interface(source.end) if source.is_end else None
+    interface = source.topology.interface(source.end) if source.is_endpoint else None
     if interface is None:
         return []
     pairs = [(source.mac, None), *((pair.mac or source.mac, pair.ip) for pair in interface.allowed)]

@@ -11,7 +11,7 @@ from vswitchctl.features.qos.guaranteed_rates import (
     NO_QUEUES_REMEDY,
     find_unsupported_queues,
 )
-from vswitchctl.features.qos.stand_ins import find_user, with_stand_ins
+from vswitchctl.features.qos.stand_ins import declared_name, with_stand_ins
 from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.identifiers import split_end
@@ -122,9 +122,9 @@ def _value_for_direction(value: BothWays | None, inbound: bool) -> str | None:
 
 def check_queue_datapaths(subject: Subject) -> Iterator[Issue]:
     """Report each interface, port group and uplink that needs queues on the userspace datapath."""
-    # A stand-in represents the VMs of a port group, and `find_user` maps its interfaces to that group.
+    # A stand-in represents the VMs of a port group, and `declared_name` maps its interfaces to that group.
     without_queues = {
-        find_user(end): bridge
+        declared_name(end): bridge
         for end, bridge in find_unsupported_queues(with_stand_ins(subject), may_be_kernel)
     }
     users = {placed.end: placed for placed in subject.interfaces_and_groups} if without_queues else {}

@@ -25,13 +25,14 @@ def with_stand_ins(subject: Subject) -> Topology:
         profile = topology.qos.get(group.interface.qos or "")
         if profile is None or (profile.min_rate is None and profile.mechanism != "queue"):
             continue
-        bridges = {}
+        bridge_by_interface = {}
         for bridge in subject.joining_bridges.of(group.interface.network):
-            bridges[bridge + _SENDER] = bridge
-            bridges[bridge + _RECEIVER] = bridge
-        interfaces = dict.fromkeys(bridges, group.interface)
+            bridge_by_interface[bridge + _SENDER] = bridge
+            bridge_by_interface[bridge + _RECEIVER] = bridge
+        interfaces = dict.fromkeys(bridge_by_interface, group.interface)
         nodes[group.end] = group.node.model_copy(update={"interfaces": interfaces})
-        links += [Link.model_construct(ends=(f"{group.end}:{name}", bridges[name])) for name in bridges]
+        for interface, bridge in bridge_by_interface.items():
+            links.append(Link.model_construct(ends=(f"{group.end}:{interface}", bridge)))
     if not nodes:
         return topology
     return topology.model_copy(
@@ -47,14 +48,20 @@ def can_receive(end: str) -> bool:
     return not end.endswith(_SENDER)
 
 
-def find_user(end: str) -> str:
-    """Return the port group for the interface of a stand-in, and any other name unchanged."""
-    return end if can_send(end) and can_receive(end) else split_end(end).node
+def _is_stand_in(end: str) -> bool:
+    """Check whether an endpoint is the interface of a stand-in, such as 'web/default:br0/out'."""
+    return split_end(end).interface.endswith((_SENDER, _RECEIVER))
+
+
+def declared_name(end: str) -> str:
+    """Return the name that the topology file uses for an endpoint. A stand-in has its port group's name."""
+    return split_end(end).node if _is_stand_in(end) else end
 
 
 def describe_end(end: str) -> str:
     """Name an endpoint or the interface of a stand-in for a message."""
-    if find_user(end) == end:
+    if not _is_stand_in(end):
         return f"endpoint '{end}'"
     group, interface = split_end(end)
-    return f"a VM of port group '{group}' on bridge '{interface.partition('/')[0]}'"
+    bridge, _, _ = interface.partition("/")
+    return f"a VM of port group '{group}' on bridge '{bridge}'"

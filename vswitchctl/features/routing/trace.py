@@ -178,7 +178,7 @@ def _explain_too_large(drop: Drop) -> Decision:
         problem = f"the packet is too large: {entity} accepts packets of at most {mtu} bytes"
     else:
         problem = f"the packet is too large for {entity}"
-    sender = source.end if source.is_end else f"the sender behind {source.end}"
+    sender = source.end if source.is_endpoint else f"the sender behind {source.end}"
     return Decision("rejected", f"{problem}, so the gateway sends an ICMP error to {sender}", last)
 
 

@@ -1,6 +1,7 @@
 """Compile this host's tunnel IP addresses, and the underlay bridges for userspace tunnels.
 
-All topologies share the underlay bridges, because a NIC can belong to only one bridge.
+All topologies share the underlay bridges, because a NIC can belong to only one bridge. A `vtep` is the
+tunnel endpoint of one topology on this host, which a `TunnelEnds` describes.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ from vswitchctl.model.switch import Switch, Underlay
 from vswitchctl.pipeline.app import App
 
 
-def needs_bridge(ends: TunnelEnds) -> bool:
+def needs_bridge(vtep: TunnelEnds) -> bool:
     """Return whether any tunnel uses the userspace datapath, and therefore needs an underlay bridge."""
-    return bool(ends.udp_ports)
+    return bool(vtep.udp_ports)
 
 
 class _UnderlayFacts(NamedTuple):
@@ -42,7 +43,7 @@ class _UnderlayFacts(NamedTuple):
     `ofports` and `devices` are keyed by device name. `pending` says why a host's tunnels cannot work yet.
     """
 
-    ends: Sequence[TunnelEnds]
+    vteps: Sequence[TunnelEnds]
     ofports: Mapping[str, int | None]
     devices: Mapping[str, Device | None]
     pending: dict[Owner, str]
@@ -50,18 +51,18 @@ class _UnderlayFacts(NamedTuple):
 
 @step(TUNNEL_ENDS, OFPORTS, DEVICES, compare=True)
 def _underlay_facts(
-    ends: Sequence[TunnelEnds], ofports: Mapping[PortKey, int], devices: Mapping[str, Device]
+    vteps: Sequence[TunnelEnds], ofports: Mapping[PortKey, int], devices: Mapping[str, Device]
 ) -> _UnderlayFacts:
-    names = {end.device for end in ends if end.device}
+    names = {vtep.device for vtep in vteps if vtep.device}
     numbers = {name: ofports.get(PortKey(underlay_bridge(name), name)) for name in names}
     # Leave an address alone if it is on another device than the declared one.
-    usable_ends = [end for end in ends if _find_address_device(end, devices) in ("", end.device)]
+    usable_vteps = [vtep for vtep in vteps if _find_other_device(vtep, devices) is None]
     pending = {}
-    for end in ends:
-        reason = _pending_reason(end, numbers.get(end.device), devices)
+    for vtep in vteps:
+        reason = _pending_reason(vtep, numbers.get(vtep.device), devices)
         if reason:
-            pending[end.owner] = reason
-    return _UnderlayFacts(usable_ends, numbers, {name: devices.get(name) for name in names}, pending)
+            pending[vtep.owner] = reason
+    return _UnderlayFacts(usable_vteps, numbers, {name: devices.get(name) for name in names}, pending)
 
 
 @step(_underlay_facts, APPS)
@@ -72,21 +73,21 @@ def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
     """
     desired = DesiredState(pending=facts.pending)
     by_device = attrgetter("device")
-    for device, sharing in groupby(sorted(facts.ends, key=by_device), key=by_device):
+    for device, sharing in groupby(sorted(facts.vteps, key=by_device), key=by_device):
         if device:
             _add_underlay_device(desired, device, list(sharing), facts.devices[device])
             ofport = facts.ofports[device]
             if ofport is not None and underlay_bridge(device) in desired.ovs.bridges:
-                _add_flows(apps, desired, underlay_bridge(device), ofport, facts.ends)
+                _add_flows(apps, desired, underlay_bridge(device), ofport, facts.vteps)
     return desired
 
 
 def _add_flows(
-    apps: Sequence[App], desired: DesiredState, bridge: str, ofport: int, ends: Iterable[TunnelEnds]
+    apps: Sequence[App], desired: DesiredState, bridge: str, ofport: int, vteps: Iterable[TunnelEnds]
 ) -> None:
     spec = desired.netlink.underlays[bridge]
     versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
-    udp_ports = tuple(sorted({port for end in ends for port in end.udp_ports}))
+    udp_ports = tuple(sorted({port for vtep in vteps for port in vtep.udp_ports}))
     switch = Switch(
         bridge, spec.owner, ports=(), macs=(), networks=(), underlay=Underlay(ofport, versions, udp_ports)
     )
@@ -103,26 +104,26 @@ def _add_underlay_device(
     """
     bridge = underlay_bridge(device)
     owner = sharing[0].owner
-    userspace_ends = [end for end in sharing if needs_bridge(end)]
-    if userspace_ends:
+    userspace_vteps = [vtep for vtep in sharing if needs_bridge(vtep)]
+    if userspace_vteps:
         mac = "" if device_state is None else device_state.mac
         desired.ovs.bridges[bridge] = OvsBridgeSpec(owner, "netdev", hwaddr=mac)
         desired.ovs.ports[PortKey(bridge, device)] = OvsPortSpec(owner)
-    on_bridge = frozenset(end.address for end in userspace_ends)
+    on_bridge = frozenset(vtep.address for vtep in userspace_vteps)
     # These are the addresses that vswitchctl must configure, because the device does not have them otherwise.
     assigned = frozenset(
-        end.address
-        for end in sharing
-        if device_state is None or not _has_preexisting_address(device_state, end.address)
+        vtep.address
+        for vtep in sharing
+        if device_state is None or not _has_preexisting_address(device_state, vtep.address)
     )
     if on_bridge or assigned:
         desired.netlink.underlays[bridge] = UnderlaySpec(
-            owner,
-            device,
-            on_bridge,
-            on_bridge | assigned,
-            _merge_routes(end.routes for end in sharing),
-            kernel_routes=_merge_routes(end.kernel_routes for end in sharing if end.address in assigned),
+            owner=owner,
+            device=device,
+            addresses=on_bridge,
+            on_device=on_bridge | assigned,
+            routes=_merge_routes(vtep.routes for vtep in sharing),
+            kernel_routes=_merge_routes(vtep.kernel_routes for vtep in sharing if vtep.address in assigned),
         )
 
 
@@ -141,15 +142,15 @@ def _has_preexisting_address(device: Device, address: str) -> bool:
     return _has_address(device._replace(addresses=preexisting), address)
 
 
-def _find_address_device(ends: TunnelEnds, devices: Mapping[str, Device]) -> str:
-    """Return the name of the device that has the tunnel address, or '' if no device has the address.
+def _find_other_device(vtep: TunnelEnds, devices: Mapping[str, Device]) -> str | None:
+    """Return the name of the device that has the tunnel address instead of the declared underlay device.
 
-    The underlay device that the topology declares is preferred.
+    Return None if the declared device has the address, or if no device has it.
     """
     names = [
-        name for name, device in devices.items() if not device.tap and _has_address(device, ends.address)
+        name for name, device in devices.items() if not device.tap and _has_address(device, vtep.address)
     ]
-    return ends.device if ends.device in names else next(iter(names), "")
+    return None if vtep.device in names else next(iter(names), None)
 
 
 def _has_address(device: Device, address: str) -> bool:
@@ -157,28 +158,27 @@ def _has_address(device: Device, address: str) -> bool:
     return any(strip_prefix_length(assigned) == wanted for assigned in device.addresses)
 
 
-def _pending_reason(ends: TunnelEnds, ofport: int | None, devices: Mapping[str, Device]) -> str:
+def _pending_reason(vtep: TunnelEnds, ofport: int | None, devices: Mapping[str, Device]) -> str:
     """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
-    address_device = _find_address_device(ends, devices)
-    device = devices.get(ends.device)
-    is_elsewhere = address_device not in ("", ends.device)
-    if is_elsewhere and needs_bridge(ends):
+    other_device = _find_other_device(vtep, devices)
+    device = devices.get(vtep.device)
+    if other_device and needs_bridge(vtep):
         problem = (
-            f"the host's tunnel address is on device '{address_device}', not on the declared underlay device"
-            if ends.device
-            else f"the host's tunnel address is on device '{address_device}', but the userspace datapath can "
+            f"the host's tunnel address is on device '{other_device}', not on the declared underlay device"
+            if vtep.device
+            else f"the host's tunnel address is on device '{other_device}', but the userspace datapath can "
             "terminate tunnels only on its own bridges"
         )
-        return f"{problem}; write 'underlay: {address_device}'"
-    if is_elsewhere or not ends.device:
+        return f"{problem}; write 'underlay: {other_device}'"
+    if other_device or not vtep.device:
         return ""
     if device is None:
-        return f"underlay device '{ends.device}' does not exist yet"
-    if ofport is None and needs_bridge(ends):
-        return f"Open vSwitch has not assigned an OpenFlow port number to underlay port '{ends.device}'"
-    if device.mtu < ends.mtu:
+        return f"underlay device '{vtep.device}' does not exist yet"
+    if ofport is None and needs_bridge(vtep):
+        return f"Open vSwitch has not assigned an OpenFlow port number to underlay port '{vtep.device}'"
+    if device.mtu < vtep.mtu:
         return (
-            f"underlay device '{ends.device}' has an MTU of {device.mtu}, but the topology file specifies "
-            f"{ends.mtu}; write 'mtu: {device.mtu}'"
+            f"underlay device '{vtep.device}' has an MTU of {device.mtu}, but the topology file specifies "
+            f"{vtep.mtu}; write 'mtu: {device.mtu}'"
         )
     return ""

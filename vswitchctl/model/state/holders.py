@@ -45,19 +45,26 @@ class Holder(NamedTuple):
             return False
         if self == former:
             return True
-        return self.reassigned_subnets(former) == []
+        return self.is_same_object(former) and not self.reassigned_subnets(former)
+
+    def is_same_object(self, former: Holder) -> bool:
+        """Check whether this holder is the object `former`, possibly renamed or with other subnets."""
+        if self.identity != former.identity:
+            return False
+        return self.owner == former.owner or self.renames(former)
 
     def renames(self, former: Holder) -> bool:
         """Check whether this is the router `former` under a new name: it has one of the same networks."""
         is_same_scope = (self.owner.topology, self.tenant) == (former.owner.topology, former.tenant)
-        return (
-            is_same_scope and self.owner != former.owner and not set(self.subnets).isdisjoint(former.subnets)
-        )
+        has_new_name = self.owner != former.owner
+        shares_subnet = not set(self.subnets).isdisjoint(former.subnets)
+        return is_same_scope and has_new_name and shares_subnet
 
-    def reassigned_subnets(self, former: Holder) -> list[IPv4Network | IPv6Network] | None:
-        """Return a router's former subnets that pass to another network, or None if all state must go."""
-        if self.identity != former.identity or not (self.owner == former.owner or self.renames(former)):
-            return None
+    def reassigned_subnets(self, former: Holder) -> list[IPv4Network | IPv6Network]:
+        """Return a router's former subnets whose addresses now belong to another of its networks.
+
+        Check `is_same_object` first, because a different object may keep none of the state of `former`.
+        """
         reassigned = []
         for subnet, network in set(self.subnets).difference(former.subnets):
             for former_subnet, former_network in former.subnets:
@@ -67,7 +74,10 @@ class Holder(NamedTuple):
 
 
 NO_HOLDER: Final = Holder(Owner("", EntityId("")))
-"""The holder of a conntrack zone that has been taken from its last holder, and has not been flushed since."""
+"""This placeholder stands for a holder that is absent or unknown.
+
+For example, a conntrack zone has no holder from the moment that an interface loses it until it is flushed.
+"""
 
 NumberKind = Literal["tag", "port", "meter", "audit", "rules"]
 """The kinds of numbers under which a bridge keeps state.

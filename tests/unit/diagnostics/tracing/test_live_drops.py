@@ -170,9 +170,9 @@ def test_what_makes_no_sense_is_refused(query: dict[str, Any], error: type[Excep
 
 
 def test_what_is_behind_a_port() -> None:
-    assert (entered("a").end, entered("a").is_end, entered("a").tenant) == ("a:eth0", True, "red")
+    assert (entered("a").end, entered("a").is_endpoint, entered("a").tenant) == ("a:eth0", True, "red")
     assert (entered("lan0").owner.entity, entered("lan0").network) == ("nodes/lan0", "lan")
-    assert (entered("eth9").end, entered("eth9").network, entered("eth9").is_end) == ("wan", "", False)
+    assert (entered("eth9").end, entered("eth9").network, entered("eth9").is_endpoint) == ("wan", "", False)
     assert (entered("p-ab").end, entered("p-ab").owner.entity) == ("br-b", "links/br-a--br-b")
     assert sender_at(names(), "br-a", 99) is None and sender_at(names(), "theirs", 1) is None
 

@@ -96,7 +96,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     """Describe each visit, which is a run of trace steps on one bridge, and the links between the visits."""
     walk = context.walk
     source = context.source
-    sender = source.end if source.is_end and not source.via else ""
+    sender = source.end if source.is_endpoint and not source.via else ""
     for previous, visit in zip([None, *visits], visits, strict=False):
         if previous is not None:
             crossing = crossing_stage(context, previous[-1], walk.steps[visit[0]].bridge)
