@@ -78,7 +78,7 @@ def export(
 
 
 def _refuse_loss(output: Path, view: TopologyFileView) -> None:
-    """Raise UserError if the exported text is no substitute for the file that it would replace."""
+    """Raise UserError if the exported text cannot safely replace the output file."""
     if output.suffix.lower() in (".py", ".json", ".graphml"):
         raise UserError(
             f"export writes YAML, but the name {output} stands for another format",

@@ -32,11 +32,11 @@ class DroppingChains(NamedTuple):
 
 
 def find_dropping_chains(hook: str) -> DroppingChains:
-    """Return the chains at a hook that can drop, except for those of vswitchctl and firewalld."""
+    """Return a hook's chains that can drop packets. Skip the tables of vswitchctl and firewalld."""
     found = DroppingChains([], [])
     try:
         objects = list_ruleset()
-    except (ApplyError, ValueError):  # nft is missing, the caller is not root, or the output is no JSON.
+    except (ApplyError, ValueError):  # nft is missing, the caller is not root, or the output is not JSON.
         return found
     rules = defaultdict[Chain, list[list[dict[str, Any]]]](list)
     for rule in (entry["rule"] for entry in objects if "rule" in entry):

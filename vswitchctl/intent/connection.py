@@ -182,7 +182,7 @@ class IntentIdl(ReplicaIdl):
         """Return the inactivity probe interval in milliseconds, or 0 if the connection needs no probes."""
         if self._session.get_num_of_remotes() == 1:
             # A standalone server needs no probes, because nothing changes while it hangs. If the server of a
-            # cluster member hangs, the other members go on writing, and this replica becomes outdated.
+            # cluster member hangs, the other members keep writing, and this replica becomes outdated.
             is_standalone = self.remote.startswith(UNIX) and not self._cluster_ids
             return 0 if is_standalone else LONG_PROBE_INTERVAL_MS
         return LONG_PROBE_INTERVAL_MS if self.is_downloading else PROBE_INTERVAL_MS

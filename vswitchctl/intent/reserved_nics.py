@@ -111,7 +111,7 @@ class Nics:
 
 
 def _merge_reservations(topology: str, newest_first: Iterable[Reservation]) -> list[AddressedNic]:
-    """Combine the reservations of each NIC. Only those of the same tenant as the newest one count."""
+    """Combine each NIC's reservations that have the same tenant as its newest reservation."""
     merged: dict[tuple[str, str], AddressedNic] = {}
     for reservation in newest_first:
         key = reservation.network, reservation.mac

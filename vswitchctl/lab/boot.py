@@ -36,7 +36,7 @@ EMPTY_DIRECTORIES: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
 def main() -> None:
     directory = Path(sys.argv[1])
     unshare(HOST_NAMESPACES)
-    # Only a child enters the new PID namespace, where it becomes PID 1. The parent is no longer needed.
+    # Only a child enters the new PID namespace and becomes its PID 1. The parent is no longer needed.
     if os.fork():
         os._exit(0)
     _lock(directory / LOCK_FILE)

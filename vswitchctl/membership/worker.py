@@ -45,7 +45,7 @@ Short failures are normal while the members restart or elect a leader.
 
 
 class _Observation(NamedTuple):
-    """What the worker watches. If any part changes, the worker contacts a member again."""
+    """The worker watches these values, and contacts a member again if any of them changes."""
 
     record_text: str
     is_connected: bool

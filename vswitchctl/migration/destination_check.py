@@ -48,10 +48,10 @@ class _Report(NamedTuple):
 
 
 class _Needs(NamedTuple):
-    """What a VM or namespace depends on.
+    """A VM or namespace depends on these networks and routers.
 
-    `attached` has its own networks, and `routers` the routers of those. `networks` adds the other networks of
-    these routers to `attached`.
+    `attached` has the node's own networks, and `routers` has their routers. `networks` adds the other
+    networks of these routers to `attached`.
     """
 
     attached: set[str]

@@ -284,7 +284,7 @@ class Planner:
     def _build_view(
         self, candidate: Stored, desired: DesiredState, host: _HostSnapshot, *, flows: bool
     ) -> PlanView:
-        """Describe the changes and warnings for this host, including those of the features."""
+        """Describe the changes and warnings for this host, including what the features report."""
         uris = () if self._loop.domains is None else self._loop.domains.uris
         plan = HostPlan(
             candidate, desired, self._loop.host, self._domains(), uris, self._loop.snapshot().settings

@@ -246,7 +246,7 @@ def _missing_device_warnings(here: Topology, netlink: ObservedNetlink) -> Iterat
 
 
 def _vm_mtu_warnings(topology: Topology, vms: VmFacts) -> Iterator[WarningView]:
-    # Examine the individual NICs only if the largest MTU among them exceeds that of some network.
+    # Examine the individual NICs only if their largest MTU exceeds the MTU of some network.
     largest_mtu = max((vif.mtu for vif in vms.vifs.values()), default=0)
     if largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values()):
         for entity, message, remedy in find_mtu_problems(topology, lambda key: vms.vif(key).mtu):

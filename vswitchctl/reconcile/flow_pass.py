@@ -240,7 +240,7 @@ class FlowPass:
             self._previous_flows[bridge] = settled, observed
             # Mark the bridge as out of sync first, in case the flow update fails or is interrupted.
             self.replica.unsettle(bridge)
-        # An incremental update is possible only while the cached flows are still those of the baseline.
+        # An incremental update is possible only if the cached flows have not changed since the baseline.
         baseline, baseline_observed = self._previous_flows.get(bridge, (None, None))
         if baseline is not None and baseline_observed is observed:
             if self._update_changed_flows(bridge, target, baseline, observed):

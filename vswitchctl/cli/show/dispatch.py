@@ -151,7 +151,7 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
 
 
 def _names_to_suggest(site: Site) -> list[str]:
-    """Return the names of the main objects and the VMs, but not those of interfaces, ports and links."""
+    """Return the names of the main objects and the VMs. Interfaces, ports and links are left out."""
     main_types, vm_types, *_ = SEARCH_ORDER
     names: list[str] = []
     for plural in (*main_types, *vm_types):

@@ -22,7 +22,7 @@ from vswitchctl.model.views.doctor import FindingView
 
 
 class _Exposure(NamedTuple):
-    """What a VM can reach while the host boots, and how to prevent that."""
+    """An exposure describes what a VM can reach while the host boots, and how to prevent that access."""
 
     reachable: str
     remedy: str

@@ -30,7 +30,7 @@ class LanPaths:
         if network is None or uplink not in lans:
             return
         paths = self._find_paths(network)
-        is_multicast = bool(int(mac[:2], 16) & 1)  # The group bit is the lowest bit of the first octet.
+        is_multicast = bool(int(mac[:2], 16) & 1)  # The group bit is the lowest bit of the first byte.
         target_switch = None if is_multicast else self._find_switch(network, mac, paths)
         for peer_uplink, lan in lans.items():
             bridge = paths.attached.get(peer_uplink)

@@ -317,7 +317,7 @@ def _build_health_view(
 
 
 def _list_blockages(verdict: Verdict, ports: Sequence[PortKey]) -> tuple[Blockage, ...]:
-    """Describe which packets each port loses: all, the large ones, or those of one IP version."""
+    """Describe whether each port loses all packets, large packets, or the packets of one IP version."""
     loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
     if not loses_packets:
         return ()

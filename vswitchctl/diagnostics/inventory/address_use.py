@@ -28,7 +28,7 @@ from vswitchctl.topology.queries.routing import router_of
 class _AddressUse(NamedTuple):
     """An IP address or address range that is used or reserved in a network.
 
-    The fields are those of `AddressView` with the same names.
+    Each field has the same meaning as in `AddressView`.
     """
 
     network: str
@@ -173,7 +173,7 @@ def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatVie
         for entry in translations
         if entry.outside and entry.address
     )
-    # Of several uses that differ only in their source line, keep the first.
+    # If several uses differ only in their source line, keep the first use.
     uses: dict[_AddressUse, _AddressUse] = {}
     for use in chain(next_hops, translated):
         uses.setdefault(use._replace(source=None), use)

@@ -143,7 +143,7 @@ def _joined(outward: TraceView, inward: TraceView, router: str) -> TraceView:
     """Return one trace for the way to the host and the way back. The reply is traced as far as the host."""
     first = outward.forth
     second = inward.forth
-    # Stages and decisions refer to hops by index, so those of the second trace are shifted.
+    # Stages and decisions refer to hops by index, so the indexes in the second trace must be shifted.
     offset = len(first.hops)
     stages = [
         stage.model_copy(update={"hops": tuple(offset + hop for hop in stage.hops)})

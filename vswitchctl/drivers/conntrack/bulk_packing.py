@@ -113,7 +113,7 @@ def _unsupported_reason(connection: Connection) -> str:
         is_known = protocol_number(protocol) is not None and original.icmp is None and reply.icmp is None
         is_supported = is_known and bool(connection.mark & ENDED) and not connection.translated
     else:
-        # Of ICMP, only pings are supported. SCTP has no echo request type, so it is never supported.
+        # An ICMP entry is supported only if it is a ping. SCTP has no pings, so it is never supported.
         _, icmp_type, _ = original.icmp or (None, None, None)
         is_echo_request = icmp_type is not None and icmp_type == ECHO_REQUEST_TYPES.get(protocol)
         is_supported = is_echo_request and reply.icmp is not None and is_ipv6 == (protocol == "icmpv6")

@@ -66,7 +66,7 @@ def _unsupported_nat_reason(connection: Connection) -> str:
 
 
 def _build_batch(shape: Shape, members: Sequence[Connection], zone: int, placeholders: bool) -> Packets:
-    # `first` is the direction of the first dummy packet, and `second` is that of its answer.
+    # The first dummy packet travels in the direction `first`, and its answer in the direction `second`.
     first = [connection.original for connection in members]
     second = [connection.reply for connection in members]
     is_placeholder = placeholders and shape.protocol == "tcp" and not shape.nat

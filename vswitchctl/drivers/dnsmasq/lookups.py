@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, Lookup, NameRules, covering_patterns
 
-# Each name of a network's rules has an equal share of answers, so that no name displaces another one.
+# Each name in a network's rules gets an equal share of the answers, so that names cannot displace each other.
 MAX_PER_NAME = 4096
 MAX_PER_NETWORK = 16384
 MIN_PER_NAME = 16

@@ -97,7 +97,7 @@ class NameLearner:
         return self._lookups.aliased_by(name) | ({name} if is_recorded else set())
 
     async def learn(self, name: str, reply: bytes, names: Iterable[str]) -> None:
-        """Store the answers for `name` as those of `names`, and return when the switch allows them."""
+        """Store the answers for `name` under each of `names`, and wait until the switch allows them."""
         start = time.monotonic() + GRACE_PERIOD
         answers = list(read_answers(name, reply))
         self._add(Lookup(one, value, start + min(ttl, MAX_TTL)) for one in names for value, ttl in answers)

@@ -147,7 +147,7 @@ class RouteLookup:
         return {socket.if_indextoname(index) for index, own in self.addresses.items() if address in own}
 
     def way(self, destination: Address, sender: Sender | None = None) -> WayOut:
-        """Return where the host forwards a packet, or where it sends its own, following its routing rules."""
+        """Return the way out that the host's routing rules choose for a forwarded or a local packet."""
         flags = RTM_F_FIB_MATCH | (RTM_F_LOOKUP_TABLE if destination.version == 4 else 0)
         body = self._ask(destination, flags, self._origin(sender))
         if not body:

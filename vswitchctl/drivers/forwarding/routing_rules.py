@@ -1,6 +1,6 @@
 """Set the routing rules that lead to the routers, and find the foreign rule that catches a packet.
 
-All functions may raise OSError and ApplyError. The structures are those of linux/fib_rules.h.
+All functions may raise OSError and ApplyError. The structures are defined in linux/fib_rules.h.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from vswitchctl.drivers.netlink.parse import attributes
 Prefix = IPv4Network | IPv6Network
 
 PRIORITY: Final = 119
-"""The rules precede those of VPN clients, and leave room for programs that put theirs before all others."""
+"""This priority precedes the rules of VPN clients, and leaves room for programs whose rules must be first."""
 
 FRA_DST = 1
 FRA_SRC = 2

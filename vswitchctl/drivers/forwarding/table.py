@@ -42,7 +42,7 @@ def _nft(*arguments: str, script: str = "") -> str:
 
 @cache
 def has_fib() -> bool:
-    """Check whether the kernel's nftables can look up routes, as that of every distribution can."""
+    """Check whether the kernel's nftables can look up routes. Every distribution's kernel can do so."""
     script = f"table inet {NAME} {{ chain fib_test {{ fib saddr type local; }}; }}"
     try:
         _nft("--check", "-f", "-", script=script)

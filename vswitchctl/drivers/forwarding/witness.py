@@ -1,4 +1,4 @@
-"""Set the two routes by which the nftables table tells that it is no stale copy.
+"""Set the two routes that the nftables table uses to check that it is not a stale copy.
 
 `nft list ruleset` saves the table with the host's own rules, and that copy returns at each boot, even after a
 purge. Routes are not saved with it. All functions may raise OSError and ApplyError.

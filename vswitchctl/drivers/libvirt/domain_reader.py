@@ -134,7 +134,7 @@ def _build_domain(
     domain: Any, uri: str, former: Domain | None, listed: Listed | None, *, is_migrating_here: bool
 ) -> Domain:
     state, reason = domain.state()
-    # libvirt reports the same state for a domain that boots and for one that begins to migrate here.
+    # libvirt reports the same state whether a domain is booting or is beginning to migrate here.
     starting = (state, reason) == _STARTING
     is_arriving = starting and is_migrating_here
     is_active = state != libvirt.VIR_DOMAIN_SHUTOFF and (state in _ACTIVE or bool(domain.isActive()))

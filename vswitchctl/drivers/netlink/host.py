@@ -20,7 +20,7 @@ class Contents:
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
     - `non_tap_version` is a version token for the cache. Updates of TAP devices do not change it.
-    - `global_addresses` has the root namespace's global IP addresses, except those of host ports.
+    - `global_addresses` has the root namespace's global IP addresses that are not on a host port.
     - `added_addresses` is the subset of `global_addresses` that vswitchctl added.
     - `external` is the node of a namespace that belongs to another program.
     """

@@ -206,7 +206,7 @@ def _output_devices(route: dict[int, bytes]) -> Iterator[int]:
 
 
 class _NextHop(NamedTuple):
-    """Where a `struct rtnexthop` lies in the attribute RTA_MULTIPATH, and its output device."""
+    """A next hop is a `struct rtnexthop` in the attribute RTA_MULTIPATH. `ifindex` is its output device."""
 
     offset: int
     ifindex: int
@@ -255,7 +255,7 @@ def _copy_hops(multipath: bytes, family: int, source: Link, target: Link) -> byt
     """Return the next hops of a multipath route, with the device `target` instead of `source`."""
     if family == socket.AF_INET6:
         # Linux adds and deletes each next hop of an IPv6 route separately (see net/ipv6/route.c), so copy
-        # only those of the source device. This also skips those that an interrupted attempt has moved.
+        # only the source device's hops. This also skips any hop that an interrupted attempt has moved.
         source_hops = [hop for hop in _hops(multipath) if hop.ifindex == source.index]
         multipath = b"".join(multipath[hop.offset : hop.offset + hop.length] for hop in source_hops)
     copy = bytearray(multipath)

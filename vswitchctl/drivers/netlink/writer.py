@@ -452,7 +452,7 @@ def _open_peer_namespace(
     """Return a file descriptor for the network namespace of the veth interface `end`.
 
     Return None if `end` is in the same namespace as its peer, `home`. Open descriptors are cached in
-    `opened`. Raise OSError if the name now leads to another namespace than the one that was checked.
+    `opened`. Raise OSError if the namespace has been replaced since it was checked.
     """
     if end.namespace == home.namespace:
         return None

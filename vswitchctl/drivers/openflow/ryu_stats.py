@@ -71,7 +71,7 @@ class _Datapath:
     def send_msg(self, request: Any) -> None:
         done, replies = self._waiters[self.id].pop(request.xid)
         request.serialize()
-        # The first byte is the protocol version, which must be that of the session.
+        # The first byte is the protocol version, which must match the session's version.
         self._channel.send([bytes([VERSION]) + request.buf[1:]])
         for kind, xid, data in self._channel.replies(request.xid, REPLY_TIMEOUT):
             if kind == MessageType.ERROR:

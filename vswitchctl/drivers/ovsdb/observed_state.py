@@ -288,7 +288,7 @@ class RowReader:
 
     def forget(self, uuid: UUID) -> None:
         """Invalidate the cached bridges and ports that were parsed from the row with this UUID."""
-        # The UUID may be that of a bridge, or that of its Controller row.
+        # The UUID may identify a bridge or the bridge's Controller row.
         bridge_uuid = self._bridge_of_controller.pop(uuid, uuid)
         self._bridges.pop(bridge_uuid, None)
         self._ports.pop(uuid, None)

@@ -81,8 +81,8 @@ class _Search:
         """
         rule = self._topology.acls[entry.acl][entry.number - 1]
         filters = [self._policy.filter((acl,), rule.direction) for acl in (*earlier_acls, entry.acl)]
-        # Try the two extremes first: a packet that matches every peer, and one that matches only the rule's
-        # own peer. For most rules, this settles the question without a look at the addresses.
+        # Try the two extremes first: a packet that matches every peer, and a packet that matches only the
+        # rule's own peer. For most rules, this settles the question without a look at the addresses.
         hiding = self._deciding_rules(entry, filters, _EVERY_PEER, entry.services)
         only_own_peer = entry.bits & ~(entry.bits >> 1)  # Keep only the higher bit if the rule has two.
         if not hiding or hiding == self._deciding_rules(entry, filters, only_own_peer, entry.services):
@@ -107,7 +107,7 @@ class _Search:
         Return an empty set if `entry` itself decides one of the services, because it is then reachable.
         """
         deciding = set[RuleId]()
-        # Check the highest service first, which is a shortcut if a port range extends those of earlier rules.
+        # Check the highest service first. This is a shortcut if the rule extends an earlier port range.
         highest_service = services.edges[-1] - 1
         if _first_entry(filters, bits, highest_service) is entry:
             return deciding

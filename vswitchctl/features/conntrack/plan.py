@@ -1,4 +1,4 @@
-"""Name the open connections that a change would cut, and say where that cannot be known."""
+"""List the open connections that a change would cut, and report the cases that cannot be predicted."""
 
 from __future__ import annotations
 

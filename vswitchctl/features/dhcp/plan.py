@@ -28,7 +28,7 @@ def service_warnings(topology: str, desired: DesiredState) -> Iterator[WarningVi
 
 
 def hidden_domain_warnings(topology: Topology, search_domains: Sequence[str]) -> Iterator[WarningView]:
-    """Yield a warning for each network whose domain takes the place of one that the host searches."""
+    """Yield a warning for each network whose domain hides one of the host's search domains."""
     for name, network in topology.networks.items():
         domain = network.dhcp.domain if network.dhcp else None
         hidden = [other for other in search_domains if domain and f".{other}".endswith(f".{domain}")]

@@ -136,7 +136,7 @@ class VlanObserver:
         return results | {path.key: False for path in failed if path.peer.host not in excused}
 
     def _find_excused_hosts(self, silent_hosts: set[str], reached_hosts: set[str]) -> set[str]:
-        """Return the hosts whose silence in a VLAN is no fault of the physical switches.
+        """Return the hosts whose silence in a VLAN is not caused by the physical switches.
 
         `reached_hosts` have replied in at least one VLAN.
         """

@@ -65,7 +65,7 @@ class _Copy(NamedTuple):
     """A snapshot of one router's NAT connections, copied from another host (`source`).
 
     `reading` identifies the snapshot, so that the source can send only the changes since then. It is empty
-    before the first copy and after a failure. The times are those of `time.monotonic`.
+    before the first copy and after a failure. The times come from `time.monotonic`.
     """
 
     source: str

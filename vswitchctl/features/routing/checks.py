@@ -217,7 +217,7 @@ def check_subnet_overlaps(subject: Subject) -> Iterator[Issue]:
 
 
 def _find_overlaps(subnets: Sequence[_RouterSubnet]) -> Iterator[tuple[_RouterSubnet, _RouterSubnet]]:
-    """Yield each pair of overlapping subnets. Within a pair, the order is that of the router's list."""
+    """Yield each pair of overlapping subnets. Each pair keeps the order of the router's list."""
     enclosing: list[_RouterSubnet] = []
     # Two subnets overlap only if one subnet contains the other. Sorting puts the larger subnet first.
     for entry in sorted(subnets, key=lambda item: (item.subnet.version, item.subnet, item.position)):

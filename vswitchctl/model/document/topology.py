@@ -144,7 +144,7 @@ def _networks_on_device(node: Namespace | Vm, device: str) -> set[str]:
 
 
 def _inherit_lan_networks(nodes: dict[str, Node], lans: Mapping[str, Lan]) -> None:
-    """Give each uplink that names no networks those of its LAN."""
+    """Copy the networks of a LAN to each of its uplinks that names no networks."""
     for name, node in nodes.items():
         if not isinstance(node, Uplink) or node.network or node.trunk:
             continue

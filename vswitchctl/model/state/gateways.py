@@ -1,4 +1,4 @@
-"""What a host knows about its own part in the election of gateways on physical LANs."""
+"""These types describe a host's own part in the election of gateways on physical LANs."""
 
 from __future__ import annotations
 

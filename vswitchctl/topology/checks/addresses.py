@@ -207,7 +207,7 @@ def _group_subnets(subject: Subject) -> dict[tuple[str, int], list[_DeclaredSubn
 
 def _find_overlaps(subnets: list[_DeclaredSubnet]) -> Iterator[tuple[_DeclaredSubnet, _DeclaredSubnet]]:
     """Yield (outer, inner) for each subnet that lies inside another. Subnets cannot overlap partly."""
-    # Sort by the first address. Of the subnets that begin at the same address, the widest comes first.
+    # Sort by the first address. If several subnets begin at the same address, the widest comes first.
     ascending = sorted(subnets, key=lambda entry: (entry.first, -entry.last, entry.network, entry.number))
     outer: _DeclaredSubnet | None = None
     for subnet in ascending:

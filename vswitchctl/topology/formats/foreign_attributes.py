@@ -135,7 +135,7 @@ class UnknownAttributes:
     """Collects the attributes that are not valid in a topology, and reports each name only once."""
 
     def __init__(self, ignore: Callable[[str], None] | None = None) -> None:
-        """If `ignore` is given, it receives the attributes that resemble no key, and those are no error."""
+        """If `ignore` is given, pass it each attribute that resembles no key, and do not report an error."""
         self._ignore = ignore
         self._places: dict[tuple[str, str], list[Place]] = {}
 

@@ -61,7 +61,7 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
 
 
 def load_networkx(graph: nx.Graph, name: str = "graph") -> Document:
-    """Load a topology document from any type of networkx graph, including that of a generator.
+    """Load a topology document from any type of networkx graph, such as the result of a graph generator.
 
     Error messages show `name` as the file name.
     """

@@ -67,7 +67,7 @@ class Partitions:
             merged_number = parts.get(switch if number is None else number)
             if merged_number is None:
                 return number
-            # Merged partitions get negative numbers, which cannot collide with those of the backbone.
+            # Merged partitions get negative numbers, which cannot collide with the backbone's numbers.
             return -1 - merged_number
 
         return part

@@ -120,7 +120,7 @@ def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Itera
             if node not in moves_by_node:
                 continue
             host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
-            # The host that reported the latest migration is the one that the node left.
+            # The node has left the host that reported the latest migration.
             _, source_host = max((move.number, move.host) for move in moves_by_node[node])
             if source_host not in (host, CLUSTER):
                 former_bridge = replacement_for(switch, source_host)

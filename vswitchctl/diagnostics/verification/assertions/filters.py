@@ -96,7 +96,7 @@ class PeerAddresses(NamedTuple):
 class _JoiningPool(NamedTuple):
     """The addresses of the VMs that may join a network, and the alternative bits that such a VM can have.
 
-    `marker` is a bit above those of all peers, which flags the segments of these addresses.
+    The bit `marker` flags the segments of these addresses. It is higher than the bit of any peer.
     """
 
     marker: int

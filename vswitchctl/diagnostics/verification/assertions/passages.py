@@ -34,7 +34,7 @@ class Passage(NamedTuple):
         return bool(self.outbound_bits & self.sender.site.policy.dns_bits)
 
     def find_rules(self, sent: Ranges) -> list[Entry]:
-        """Return the rules that allow some services, beginning with that of the receiver."""
+        """Return the rules that allow some services. The receiver's rule comes first."""
         inbound = self.receiver.inbound.deciding_entry(self.inbound_bits, self.way.after_nat(sent))
         outbound = self.sender.outbound.deciding_entry(self.outbound_bits, sent)
         return [entry for entry in (inbound, outbound) if entry]

@@ -64,7 +64,8 @@ class RouterModel(NamedTuple):
     """A router.
 
     - `networks` has its inside networks, and `outside` is the name of its outside network, or empty.
-    - `table` has the destinations of each hop, and `by_network` has those of all hops into each network.
+    - `table` has the destinations of each hop.
+    - `by_network` combines the destinations of all hops that lead into the same network.
     - `pool` has its addresses for source NAT, and `nat_addresses` has all its outside ones.
     - `exit` is set if it reaches the outside through a host.
     """

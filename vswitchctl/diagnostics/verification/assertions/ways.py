@@ -101,7 +101,7 @@ class Way(NamedTuple):
         return self.services & whole_protocols(received & self._inside())
 
     def after_nat(self, sent: Ranges) -> Ranges:
-        """Return the services that arrive if the sender uses those of `sent`."""
+        """Return the services that arrive if the sender uses the services in `sent`."""
         sent &= self.services
         if not self.port:
             return sent
@@ -426,7 +426,7 @@ class Ways:
         return self._exits[left].host == self._exits[entered].host
 
     def _inbound_ways(self, receiver: Terminal) -> list[tuple[str, Way]]:
-        """Return the ways from the routed LANs to a receiver, each with the network where it begins."""
+        """Return a (source network, way) pair for each way from a routed LAN to a receiver."""
         if receiver not in self._inbound:
             inbound = []
             for network, port in self._routed_lans.items():
