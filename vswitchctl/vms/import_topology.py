@@ -93,6 +93,7 @@ class _Draft:
     networks: dict[str, Any] = field(default_factory=dict)
     nodes: dict[str, Any] = field(default_factory=dict)
     links: list[Any] = field(default_factory=list)
+    linux_bridges: set[str] = field(default_factory=set)
     network_of: dict[str, str] = field(default_factory=dict)
     macs: set[tuple[str, str]] = field(default_factory=set)
     vlans: dict[str, dict[str, int]] = field(default_factory=dict)
@@ -109,6 +110,7 @@ class _Draft:
         device = self.netlink.addressed.get(bridge)
         if device is not None and device.mtu != DEFAULT_MTU:
             self.networks[network]["mtu"] = device.mtu
+        self.linux_bridges.add(bridge)
         self.network_of[bridge] = network
         self.nodes[bridge] = {"kind": "linux-bridge", "network": network, "external": True}
 
@@ -159,7 +161,7 @@ class _Draft:
         bridge = (
             self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._bridge_from_xml(nic)
         )
-        if not ovs_bridge and bridge in self.nodes:
+        if not ovs_bridge and bridge in self.linux_bridges:
             return _NicLocation(self.network_of[bridge], extra_keys={}, linux_bridge=bridge)
         current = ovs_bridge or bridge
         if current:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -85,4 +86,18 @@ def test_vlans_of_an_open_vswitch_bridge_are_networks_of_the_lan_behind_it() -> 
     assert [nic.network for nic in topology.endpoints().values()] == ["theirs-5", "theirs-6", "theirs-5"]
     lan = topology.nodes["lan-eno1"]
     assert isinstance(lan, Lan) and (lan.interface, lan.trunk) == ("eno1", {"theirs-5": 5, "theirs-6": 6})
+    assert [str(finding) for finding in validate(topology) if finding.severity == "error"] == []
+
+
+@pytest.mark.parametrize("namesake_is_attached", [False, True])
+def test_a_vm_is_not_mistaken_for_a_bridge_of_the_same_name(namesake_is_attached: bool) -> None:
+    first, second = (DomainInterface(f"52:54:00:00:00:0{n}", "bridge", "", bridge="br0") for n in (1, 2))
+    namesake = Domain(URI, "br0", "u-1", "shut off", False, (first,) if namesake_is_attached else ())
+    db = Domain(URI, "db", "u-2", "shut off", False, (second,))
+    # The host has no Linux bridge 'br0', so that bridge is not imported.
+    netlink = ObservedNetlink(NetlinkState(), {}, {}, {})
+    ovs = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
+    topology = discover(ObservedDomains((namesake, db)), netlink, ovs, (), name="all", tenant="local")
+    assert topology.endpoints()[f"db:{second.mac}"].network == "br0"
+    assert not topology.links
     assert [str(finding) for finding in validate(topology) if finding.severity == "error"] == []
