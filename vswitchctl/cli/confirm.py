@@ -90,7 +90,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     )
     seconds_left = (deadline - datetime.now(UTC)).total_seconds()
     readable, _, _ = select.select([sys.stdin], [], [], max(0.0, seconds_left))
-    pressed = readable and sys.stdin.readline()
+    pressed = bool(readable) and sys.stdin.readline() != ""  # An empty string means the end of the input.
     if pressed:
         with suppress(NotFound, Outdated):  # The change was confirmed or rolled back during the prompt.
             confirmed = _confirm_change(client, name, number)

@@ -75,7 +75,7 @@ def events(
             help="Omit older events. Give an age such as 10m or 2h, or a time such as '2026-01-31 14:00'.",
         ),
     ] = None,
-    host: complete.HostOption = None,
+    host: complete.HostOption = None,  # The option's callback records the host for all requests.
     json: JsonOption = False,
 ) -> None:
     """List or follow events, such as a link that went down.

@@ -81,7 +81,7 @@ def flows(
             autocompletion=complete.ports,
         ),
     ] = None,
-    host: complete.HostOption = None,
+    host: complete.HostOption = None,  # The option's callback records the host for all requests.
     entity: Annotated[
         str | None,
         typer.Option(help="Show only the flows of this topology object, such as 'interfaces/web1:eth0'."),

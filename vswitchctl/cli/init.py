@@ -147,6 +147,7 @@ def init(
         outside_prefix=outside_prefix,
         next_hop=parse_address("--next-hop", next_hop),
     )
+    # The template 'nat' lists no hosts, so it does not need this host's name.
     own_name = "" if template is Template.NAT else context.settings(ctx).host
     proposal = propose(request, read_host_network(), own_name, _cluster_hosts(ctx, request))
     text = render(proposal, with_schema=not to_stdout)

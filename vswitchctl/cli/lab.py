@@ -85,6 +85,7 @@ def up(
 
     try:
         lab.up(planned, report)
+        # Send the YAML text if there is one, so that the daemon can store it.
         _apply(lab, document.topology.name, yaml_file or document, timeout, report)
     except KeyboardInterrupt:
         note_line(

@@ -219,18 +219,19 @@ def migrate(
                 display.show(domain, progress)
     if json:
         print_json(progress)
-    elif progress.total:
+        return
+    has_copied_memory = bool(progress.total)
+    if has_copied_memory:
         print_text(f"{domain} now runs on host {to}; the migration took {_format_duration(progress)}")
     else:
         print_text(f"{domain} is now on host {to}")
-    if json:
-        return
     for note in progress.notes:
         print_text(note)
     if progress.record is not None:
         from vswitchctl.cli.migrations import along
 
-        print_text(along(progress.record))
+        connections_summary = along(progress.record)
+        print_text(connections_summary)
 
 
 def evacuate(
@@ -287,9 +288,10 @@ def evacuate(
         leave=tuple(resource.value for resource in leave or ()),
         auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
     )  # fmt: skip
-    # Leave `to` unset unless it is given, because the daemon warns about an empty list.
+    # The request above leaves `to` unset, because the daemon warns about an empty list.
     if to:
-        request = EvacuationRequest(to=tuple(to), parallel=parallel, **request.way())
+        migration_options = request.way()
+        request = EvacuationRequest(to=tuple(to), parallel=parallel, **migration_options)
     results: dict[str, EvacuationProgress] = {}
     with (
         context.client(ctx, host) as client,
@@ -321,6 +323,7 @@ def _note_remaining_work(ctx: typer.Context, host: str) -> None:
 
     try:
         with context.client(ctx) as client:
+            # The name "." stands for the host of the connected daemon, so look up its real name.
             name = client.list("/hosts", HostView, host=host)[0].name if host == "." else host
             view = read_report(client, name)
     except VswitchctlError as error:

@@ -67,20 +67,25 @@ def migrations(
     """
     from vswitchctl.model.views.migrations import MigrationView
 
-    with context.client(ctx) as client:
-        if migration is None:
-            history = client.list("/migrations", MigrationView, topology=topology)
-            views = tuple(
-                record for record in reversed(history) if domain in (None, record.domain, _vm_name(record))
-            )
-        else:
+    if migration is not None:
+        with context.client(ctx) as client:
             view = client.one("GET", f"/migrations/{quote_name(migration)}", MigrationView)
+        if json:
+            print_json(view)
+        else:
+            _print_steps(view)
+        return
+    with context.client(ctx) as client:
+        history = client.list("/migrations", MigrationView, topology=topology)
+    views = tuple(view for view in reversed(history) if domain is None or _is_of_vm(view, domain))
     if json:
-        print_json(views if migration is None else view)
-    elif migration is None:
-        print_table(COLUMNS, map(_migration_row, views))
+        print_json(views)
     else:
-        _print_steps(view)
+        print_table(COLUMNS, map(_migration_row, views))
+
+
+def _is_of_vm(view: MigrationView, name_or_uuid: str) -> bool:
+    return name_or_uuid in (view.domain, _vm_name(view))
 
 
 def _vm_name(view: MigrationView) -> str:
@@ -91,10 +96,10 @@ def _vm_name(view: MigrationView) -> str:
 def _migration_row(view: MigrationView) -> Sequence[str]:
     left_behind = sum(view.left.values())
     took = "" if view.open else _format_ms(view.took_ms)
+    connections = f"{view.connections}, {left_behind} left" if left_behind else str(view.connections)
     return (
         view.id, _format_start(view), _vm_name(view), view.from_host, view.to_host,
-        _replace_hyphens(view.outcome),
-        took, f"{view.connections}, {left_behind} left" if left_behind else str(view.connections),
+        _replace_hyphens(view.outcome), took, connections,
     )  # fmt: skip
 
 
@@ -139,7 +144,7 @@ def _timeline_column(ms: int, total_ms: int) -> int:
 
 
 def along(view: MigrationView) -> str:
-    """Describe how many open connections moved with a migrated VM, and why any were left behind."""
+    """Describe how many open connections moved along with a VM, and why any were left behind."""
     count = "1 connection" if view.connections == 1 else f"{view.connections or 'no'} connections"
     transferred = f"{count} transferred to the destination host"
     if not view.left:

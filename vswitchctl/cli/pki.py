@@ -165,9 +165,8 @@ def rotate(ctx: typer.Context, days: DaysOption = 397, json: JsonOption = False)
     from vswitchctl.pki.directory import Directory
 
     settings = context.settings(ctx)
-    _print_issued(
-        settings.host, rotate(Directory(settings.pki_dir), settings.host, days), settings.pki_dir, json
-    )
+    issued = rotate(Directory(settings.pki_dir), settings.host, days)
+    _print_issued(settings.host, issued, settings.pki_dir, json)
 
 
 @group.command()
@@ -191,15 +190,17 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
         )
     print_table(COLUMNS, (_certificate_row(fact, days_left(fact, now)) for fact in facts))
     for fact in facts:
-        for _, problem, remedy in faults(fact, now):
+        for _level, problem, remedy in faults(fact, now):
             warning_line(f"{fact.path} {problem}; {remedy}")
 
 
 def _refuse_overwrite(target: Path) -> None:
     """Raise Conflict if writing to `target` would overwrite an existing archive or host key."""
-    key_file = target if target.suffix == ".tar" else target / "host.key"
-    if target != STDOUT and key_file.exists():
-        raise Conflict(f"the file {key_file} already exists", "give another file or directory with --output")
+    written_file = target if target.suffix == ".tar" else target / "host.key"
+    if target != STDOUT and written_file.exists():
+        raise Conflict(
+            f"the file {written_file} already exists", "give another file or directory with --output"
+        )
 
 
 def _write_credentials(issued: IssuedCertificate, target: Path) -> None:
@@ -227,6 +228,7 @@ def _print_issued(host: str, issued: IssuedCertificate, destination: Path, json:
 
 def _certificate_row(fact: CertificateFact, remaining_days: int) -> tuple[str, ...]:
     if fact.unknown:
+        # The file cannot be read, so show the host that it should be issued to in place of its subject.
         return str(fact.path), fact.host, "", "", ""
     return (
         str(fact.path),
@@ -238,7 +240,7 @@ def _certificate_row(fact: CertificateFact, remaining_days: int) -> tuple[str, .
 
 
 def _certificate_json(fact: CertificateFact, remaining_days: int) -> dict[str, object]:
-    if fact.unknown:
+    if fact.unknown:  # This field holds the reason why the file cannot be read.
         return {"file": str(fact.path), "error": fact.unknown}
     return {
         "file": str(fact.path), "name": fact.name, "names": list(fact.names), "expires": _expiry_date(fact),

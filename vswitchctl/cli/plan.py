@@ -87,11 +87,17 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
     Warnings that were printed while loading the topology file (`document`) are not repeated.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
-    if has_table or not is_plain(sys.stderr if err else sys.stdout):
+    # `print_plan` uses Rich, which is slow to import, so call it only for a table or for colours.
+    needs_rich = has_table or not is_plain(sys.stderr if err else sys.stdout)
+    if needs_rich:
         print_plan(console(err=err), view, verbose=verbose, document=document)
     else:
         lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose, document))
-        print_lines(("".join(text for text, _ in line) for line in lines), err=err)
+        print_lines(map(_without_styles, lines), err=err)
+
+
+def _without_styles(line: Line) -> str:
+    return "".join(text for text, _style in line)
 
 
 def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> PlanView | None:
@@ -104,7 +110,7 @@ def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> P
         warning_line(f"the interruptions that this change causes are unknown: {error.message}")
         return None
     lines = interruption_lines(getattr(view, "interruptions", ()))
-    texts = ["".join(text for text, _ in line) for line in lines]
+    texts = [_without_styles(line) for line in lines]
     if texts:
         print_lines(texts, err=err)
     return view
@@ -158,8 +164,9 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     """Yield the last lines of a plan: address changes, effects on traffic, warnings and totals."""
     declared = declared_part(view)
     impact = getattr(view, "impact", None)
-    impact_details = [[(text, "")] for text in impact_lines(impact)] if impact is not None else []
-    if declared is None:
+    impact_texts = impact_lines(impact) if impact is not None else ()
+    impact_details = [_unstyled_line(text) for text in impact_texts]
+    if declared is None:  # An older daemon reports only devices and flows.
         yield from _flow_and_address_lines(view)
         yield from _warning_lines(view, document)
         yield [(f"Plan: {_device_counts(view)}", "")]
@@ -169,7 +176,8 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
         yield from _flow_and_address_lines(view, {change.interface for change in declared.addresses})
         yield [(f"Devices and flows: {_device_counts(view)}", "")]
     yield from address_lines(declared.addresses, verbose=verbose)
-    if not all(change.cosmetic for change in declared.changes):
+    affects_network = any(not change.cosmetic for change in declared.changes)
+    if affects_network:
         yield from traffic_lines(declared, verbose=verbose)
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
@@ -179,6 +187,10 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
+
+
+def _unstyled_line(text: str) -> Line:
+    return [(text, "")]
 
 
 def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = ()) -> Iterator[Line]:
@@ -198,9 +210,9 @@ def _warning_lines(view: PlanView, document: object) -> Iterator[Line]:
 
 
 def _repair_text(view: PlanView, verbose: bool) -> str:
-    counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
-    repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
-    hints = [] if verbose else ["Add --verbose for details."]
+    """Explain a plan that changes devices or flows, although no change in the file affects the network."""
+    counts = {"device": len(_device_actions(view)), "flow": flow_total(view)}
+    repaired = " and ".join(counted(count, noun) for noun, count in counts.items() if count)
     # Report drift only if devices differ. Flows can differ just because routes were reordered.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
@@ -209,7 +221,8 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
             "The installed flows differ from the file. Either the flows were changed on a host, or the "
             "file lists routes or NAT entries in a new order."
         )
-    return " ".join([cause, f"If you apply the file, vswitchctl will repair {repaired}.", *hints])
+    text = f"{cause} If you apply the file, vswitchctl will repair {repaired}."
+    return text if verbose else f"{text} Add --verbose for details."
 
 
 def _device_counts(view: PlanView) -> str:

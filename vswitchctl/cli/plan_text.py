@@ -35,13 +35,15 @@ MAX_LINES: Final = 20
 """Unless --verbose is given, each list in the output of `plan` is cut off after this many lines."""
 
 FEW_LINES: Final = 4
-"""Unless --verbose is given, a longer section of the traffic is summarized."""
+"""Unless --verbose is given, most sections of the traffic changes are summarized above this many lines."""
 
 MAX_VALUE_LENGTH: Final = 240
 """Unless --verbose is given, the values of added or removed objects are cut off after this many characters.
 """
 
 NOT_SET: Final = "(not set)"
+
+_VERBOSE_HINT: Final = "--verbose lists all"
 
 
 def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
@@ -79,7 +81,9 @@ def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bo
     mac_changes = [entry for entry in interruptions if entry.kind == "mac-changes"]
     # Several changes of MAC addresses are summarized in one line at the end.
     summarizes_macs = len(mac_changes) > 1 and not verbose
-    listed = [entry for entry in interruptions if entry.kind != "mac-changes" or not summarizes_macs]
+    listed = list(interruptions)
+    if summarizes_macs:
+        listed = [entry for entry in interruptions if entry.kind != "mac-changes"]
     shown = listed if verbose else listed[:MAX_LINES]
     for entry in shown:
         yield [(f"  {entry.message}", "yellow" if entry.kind == "unknown" else "red")]
@@ -94,13 +98,14 @@ def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bo
 
 def _describe_omitted(omitted: Sequence[InterruptionView]) -> str:
     """Count the entries that a long list leaves out, and their connections."""
-    cuts = []
-    for kind, verb in (("connections", "cut"), ("unknown", "may cut")):
+    effects = []
+    verb_by_kind = {"connections": "cut", "unknown": "may cut"}
+    for kind, verb in verb_by_kind.items():
         count = sum(entry.count for entry in omitted if entry.kind == kind)
         if count:
-            cuts.append(f"{verb} {counted(count, 'open connection')}")
+            effects.append(f"{verb} {counted(count, 'open connection')}")
     text = f"and {len(omitted)} more"
-    return f"{text}, which {' and '.join(cuts)}" if cuts else text
+    return f"{text}, which {' and '.join(effects)}" if effects else text
 
 
 def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:
@@ -121,7 +126,7 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
     heading = ("Impact on traffic:", "bold")
     changes = declared.traffic
     not_compared = getattr(declared, "not_compared", ())  # Older daemons do not send this field.
-    if changes is None:
+    if changes is None:  # The comparison did not finish, so show the changes that it found.
         changes = getattr(declared, "partial_traffic", ())  # Older daemons do not send this field.
         extent = "not computed beyond these lines" if changes else "not computed"
         remedy = "Run vswitchctl plan with --impact, or make a smaller change."
@@ -170,21 +175,33 @@ def _changed_traffic_lines(changes: Sequence[TrafficChange], *, verbose: bool) -
         _TrafficSection("gained", "green", limit=FEW_LINES, changes=other_gains),
     )
     is_shortened = False
-    for label, style, limit, selected in sections:
-        groups = [[change] for change in selected]
-        if not verbose and len(selected) > limit:
-            groups = group_by_destination(selected)
-        texts = [_group_text(group) for group in groups]
-        # The note on omitted lines takes a line itself, so it must replace at least two.
-        if not verbose and len(texts) > FEW_LINES + 1 and not _is_opening(selected[0]):
-            texts[FEW_LINES:] = [f"traffic to {counted(len(texts) - FEW_LINES, 'more destination')}"]
-        is_shortened |= len(texts) < len(selected)
+    for section in sections:
+        texts = _section_texts(section, verbose=verbose)
+        if len(texts) < len(section.changes):
+            is_shortened = True
         for text in texts:
-            yield [(f"  {label:6} ", style), (text, "")]
+            yield [(f"  {section.label:6} ", section.style), (text, "")]
     if is_shortened:
         yield [
             (f"  This is a summary of {len(changes)} lines; --impact gives details, and {_VERBOSE_HINT}.", "")
         ]
+
+
+def _section_texts(section: _TrafficSection, *, verbose: bool) -> list[str]:
+    """Return a text for each change, or for each destination if the section exceeds its limit.
+
+    A long list is then cut off after FEW_LINES texts, unless it describes openings to the outside.
+    """
+    if verbose or len(section.changes) <= section.limit:
+        groups = [[change] for change in section.changes]
+    else:
+        groups = group_by_destination(section.changes)
+    texts = [_group_text(group) for group in groups]
+    omitted = len(texts) - FEW_LINES
+    # The note on omitted lines takes a line itself, so it must replace at least two.
+    if verbose or omitted < 2 or _is_opening(section.changes[0]):
+        return texts
+    return [*texts[:FEW_LINES], f"traffic to {counted(omitted, 'more destination')}"]
 
 
 def _group_text(changes: Sequence[TrafficChange]) -> str:
@@ -223,9 +240,6 @@ def first_lines(lines: Sequence[str], limit: int, noun: str) -> list[str]:
     if len(lines) <= limit:
         return list(lines)
     return [*lines[:limit], f"{_format_omitted(len(lines) - limit, noun)}; --json lists all"]
-
-
-_VERBOSE_HINT: Final = "--verbose lists all"
 
 
 def _format_omitted(count: int, noun: str) -> str:

@@ -94,7 +94,7 @@ def _count_text(count: PartCount) -> str:
     numbers = {
         "working": count.working,
         "degraded": count.degraded,
-        "faulty": count.faulty - count.degraded,
+        "faulty": count.faulty - count.degraded,  # `faulty` includes the degraded parts.
         "inactive": count.inactive,
         "unchecked": count.unchecked,
     }

@@ -142,7 +142,7 @@ def _print_invitation(access: Access, token: CreatedToken, output: Path | None) 
         "API": access.url,
         "Certificate": f"SHA-256 {access.fingerprint}",
         "CA file": access.ca_file,
-        "CA": access.ca_fingerprint and f"SHA-256 {access.ca_fingerprint}",
+        "CA": f"SHA-256 {access.ca_fingerprint}" if access.ca_fingerprint else "",
         "Access": f"{token.role} of {scope}, until {token.expires:%Y-%m-%d %H:%M} UTC",
         "Token": token.secret if output is None else f"in the file {output}",
     }

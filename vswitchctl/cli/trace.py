@@ -213,7 +213,7 @@ def trace(
         print_flows(view)
     else:
         print_stages(view)
-    last_path = view.back or view.forth
+    last_path = view.back or view.forth  # `back` is the path of the reply, if one was traced.
     if last_path.verdict == "unknown":
         raise typer.Exit(1)
     if not view.delivered:
@@ -237,6 +237,7 @@ def _trace(client: Client, request: TraceRequest) -> TraceView:
 
 
 def _watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
+    """Show live drops. Like `_trace`, try the source first as a name and then as an address."""
     try:
         watch(ctx, query, json, host)
     except NotFound:

@@ -32,6 +32,7 @@ LISTING_COMMANDS: Final = {
 """Maps each listing command to the name of its positional filter argument.
 
 For example, "flows" maps to "bridge", because `vswitchctl flows br0` lists the flows of bridge br0.
+`command_classes` uses the argument names, whereas this module needs only the commands.
 """
 
 GROUPS: Final = {
@@ -53,6 +54,12 @@ GROUPS: Final = {
 
 For example, `db list` runs `db status`.
 """
+
+_EDITING_GROUPS: Final = ("acl", "group", "node")
+"""The groups whose subcommands `show`, `set` and `remove` work on one object of a topology."""
+
+_LIST_ONLY_GROUPS: Final = ("lab", "cluster", "db", "pki")
+"""The groups in which `show` and its synonyms mean the same as `list`."""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
@@ -118,10 +125,10 @@ def _build_subcommand_advice() -> dict[tuple[str, str], str]:
             if verb not in existing:
                 advice[group, verb] = text
 
-    for group in ("acl", "group", "node"):
-        real_verbs = ("set", "remove", "add") if group == "acl" else ("set", "remove")
-        add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE", existing=real_verbs)
-        add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME", existing=real_verbs)
+    for group in _EDITING_GROUPS:
+        existing = ("set", "remove", "add") if group == "acl" else ("set", "remove")
+        add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE", existing=existing)
+        add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME", existing=existing)
     add("host", CREATE_VERBS, "add the host to the topology file, and use: vswitchctl cluster invite NAME")
     add("host", DELETE_VERBS, "to forget a removed host, use: vswitchctl host forget NAME")
     add("token", ("add", "new"), "use: vswitchctl token create")
@@ -168,14 +175,15 @@ def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collectio
         return ["help", "show"]
     if verb in READ_VERBS:
         return ["show", plural, *rest[1:]]
-    if plural == "topologies" and verb in commands:
+    is_topology_command = plural == "topologies" and verb in commands
+    if not is_topology_command and verb not in (*CREATE_VERBS, *DELETE_VERBS):
+        return ["show", plural, *rest]
+    if is_topology_command:
         advice = f"use: vswitchctl {' '.join(rest)}"
     elif plural == "topologies" and verb in DELETE_VERBS:
         advice = _DESTROY
-    elif verb in CREATE_VERBS or verb in DELETE_VERBS:
-        advice = SUBCOMMAND_ADVICE.get((plural.removesuffix("s"), verb), _EDIT_FILE)
     else:
-        return ["show", plural, *rest]
+        advice = SUBCOMMAND_ADVICE.get((plural.removesuffix("s"), verb), _EDIT_FILE)
     raise UserError(f"there is no command '{noun} {verb}'", advice)
 
 
@@ -189,12 +197,11 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
         raise UserError(f"there is no command '{group} {verb}'", SUBCOMMAND_ADVICE[group, verb])
     if listing is None or verb not in READ_VERBS:
         return [group, *arguments]
-    # For these groups, `show` and its synonyms mean the same as `list`.
-    if verb in LIST_VERBS or group in ("lab", "cluster", "db", "pki"):
+    if verb in LIST_VERBS or group in _LIST_ONLY_GROUPS:
         return [*listing, *rest]
     # `acl show TOPOLOGY NAME` is a real subcommand, whereas `acl show NAME` means `show acls NAME`.
     wants_help = "-h" in rest or "--help" in rest
-    if group in ("acl", "group", "node") and (_count_names(rest) > 1 or wants_help):
+    if group in _EDITING_GROUPS and (_count_names(rest) > 1 or wants_help):
         return [group, "show", *rest]
     return ["show", f"{group}s", *rest]
 

@@ -104,15 +104,20 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
         return ""
     name = (word.value or "").lower()
     declared = options.get(word.option or "")
-    if declared is not None and declared.metavar != FILE_OR_FORMAT:
-        # If the command defines `--format` without a `json` choice, treat `--format json` as `--json`.
-        choices = getattr(declared.type, "choices", None)
-        lacks_json_choice = choices is not None and "json" not in choices
-        return name if name in DATA_FORMATS and lacks_json_choice else ""
-    takes_file = declared is not None
-    is_file_name = "." in name or "/" in name
-    if takes_file and is_file_name:
-        return ""
+    if declared is None:
+        return _require_data_format(word, name, takes_file=False)
+    if declared.metavar == FILE_OR_FORMAT:
+        is_file_name = "." in name or "/" in name
+        return "" if is_file_name else _require_data_format(word, name, takes_file=True)
+    # The command gives the option a meaning of its own. The values json and yaml still request a data
+    # format if the option has a fixed list of choices without json.
+    choices = getattr(declared.type, "choices", None)
+    lacks_json_choice = choices is not None and "json" not in choices
+    return name if name in DATA_FORMATS and lacks_json_choice else ""
+
+
+def _require_data_format(word: Word, name: str, *, takes_file: bool) -> str:
+    """Return `name` if it is a data format, and otherwise raise UserError."""
     if name not in DATA_FORMATS:
         raise _unknown_format_error(word, takes_file=takes_file)
     return name

@@ -60,25 +60,36 @@ def _node_of(entity: str) -> str:
     return split_entity(entity).node
 
 
+# The following functions yield the names that select an object, beginning with its primary name.
+# `Noun.all_names` ignores empty names.
+
+
 def _vm_names(vm: Any) -> Iterator[str]:
     yield from (vm.domain, vm.uuid)
     for nic in vm.nics:
-        yield from (_node_of(nic.entity), nic.network and f"{nic.network}/{vm.domain}")
+        yield _node_of(nic.entity)
+        if nic.network:
+            yield f"{nic.network}/{vm.domain}"
 
 
 def _node_names(node: Any) -> Iterator[str]:
     yield from (node.name, node.domain)
-    yield from (f"{network}/{node.domain}" for network in node.networks if node.domain)
+    if node.domain:
+        yield from (f"{network}/{node.domain}" for network in node.networks)
 
 
 def _interface_names(view: Any) -> Iterator[str]:
-    yield from (view.name, view.node, view.mac, view.domain and f"{view.network}/{view.domain}")
+    yield from (view.name, view.node, view.mac)
+    if view.domain:
+        yield f"{view.network}/{view.domain}"
 
 
 def _nat_names(view: Any) -> Iterator[str]:
     yield from (view.router, view.address, view.outside, view.interface, split_end(view.interface).node)
-    target = split_end(view.target).node
-    yield from (view.target, target, *target.split("/"), *view.networks)
+    target_node = split_end(view.target).node
+    yield from (view.target, target_node)
+    yield from target_node.split("/")  # A VM can be written as NETWORK/DOMAIN.
+    yield from view.networks
 
 
 def _address_names(view: Any) -> Iterator[str]:
@@ -89,7 +100,8 @@ def _address_names(view: Any) -> Iterator[str]:
 
 def _is_member_of_group(group: Any, interface: Any) -> bool:
     reference = f"{interface.network}/{interface.domain}"
-    return not {interface.name, reference, f"{reference}:{interface.mac}"}.isdisjoint(group.members)
+    spellings = {interface.name, reference, f"{reference}:{interface.mac}"}
+    return any(member in spellings for member in group.members)
 
 
 def _has_interface(vm: Any, topology: str, entity: str) -> bool:
@@ -404,6 +416,9 @@ VM.
 """
 
 ENTITIES: Final = Noun(
-    "entity", lambda _: (), ("entity", "status", "health", "addresses", "source"), optional=("addresses",)
+    label="entity",
+    read=lambda _site: (),
+    columns=("entity", "status", "health", "addresses", "source"),
+    optional=("addresses",),
 )
 """The layout of the table of nodes, networks and other objects in `show topology NAME`."""

@@ -89,8 +89,9 @@ def _command_for(match: Match) -> str:
     view = match.view
     name = getattr(view, "uuid", "") or CATALOG[match.plural].primary_name(view)
     prefix = f"{view.topology}/" if getattr(view, "topology", "") else ""
-    is_per_host = match.plural in ("vms", "bridges", "ports", "links") and view.host
-    return f"vswitchctl show {match.plural} {prefix}{name}" + (f" --host {view.host}" if is_per_host else "")
+    is_per_host = match.plural in ("vms", "bridges", "ports", "links")
+    host_option = f" --host {view.host}" if is_per_host and view.host else ""
+    return f"vswitchctl show {match.plural} {prefix}{name}{host_option}"
 
 
 def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:
@@ -111,12 +112,18 @@ def _source(site: Site, match: Match) -> str | None:
     elif match.plural == "ports":
         entities = {(view.topology, view.entity)}
     elif match.plural in ENTITY_SECTIONS:
+        # A host belongs to no topology, so search the topologies that it has applied.
         topologies = topologies_of(view) or list(getattr(view, "applied", {}))
         entities = {
             (topology, entity_id(ENTITY_SECTIONS[match.plural], view.name)) for topology in topologies
         }
     else:
         return None
+    return _join_sources(site, entities)
+
+
+def _join_sources(site: Site, entities: set[tuple[str, str]]) -> str | None:
+    """List the distinct 'file:line' texts of the given (topology, entity ID) pairs."""
     sources = []
     for topology in sorted({topology for topology, _ in entities}):
         for entity in site.client.topology(topology).entities:
@@ -163,18 +170,25 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
     if match.plural == "vms":
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
-    # A table of related objects replaces the field of the same name, except for these two fields.
-    omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
-    # Show which link or network a switch port belongs to (the field `entity`).
-    if match.plural == "ports":
-        omitted.remove("entity")
-    if not fields.get("domain"):
-        omitted.add("joined")
-    fields = {name: value for name, value in fields.items() if name not in {*omitted, "source"}}
+    omitted = _omitted_fields(match.plural, related, is_vm=bool(fields.get("domain")))
+    fields = {name: value for name, value in fields.items() if name not in omitted}
     health = health_of(site, noun, view)
     if health:
         fields |= {"health": health.health, "health_reason": health.reason, "remedy": health.remedy}
     return {**fields, "source": _source(site, match)}
+
+
+def _omitted_fields(plural: str, related: dict[str, list[Any]], *, is_vm: bool) -> set[str]:
+    """Return the fields that `_fields` drops. It adds `source` again at the end."""
+    # A table of related objects replaces the field of the same name. However, a router's NAT address and
+    # a network's subnets are printed in addition to their tables.
+    replaced_by_tables = related.keys() - {"nat", "subnets"}
+    omitted = {*OMITTED_FIELDS, *replaced_by_tables, "source"}
+    if plural == "ports":
+        omitted.remove("entity")  # This field shows which link or network a switch port belongs to.
+    if not is_vm:
+        omitted.add("joined")  # This field says whether a VM has joined without being in the topology file.
+    return omitted
 
 
 def _title(name: str) -> str:

@@ -28,8 +28,20 @@ LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
 """The word to print in the message for an empty list. For example, `show vms` prints 'no VMs'."""
 
+_MAIN_TYPES: Final = (
+    "topologies",
+    "hosts",
+    "tenants",
+    "networks",
+    "routers",
+    "acls",
+    "groups",
+    "qos",
+    "nodes",
+)
+
 SEARCH_ORDER: Final = (
-    ("topologies", "hosts", "tenants", "networks", "routers", "acls", "groups", "qos", "nodes"),
+    _MAIN_TYPES,
     ("vms",),
     ("interfaces", "portgroups"),
     ("ports", "links"),
@@ -45,16 +57,24 @@ def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, js
     plural = NOUNS.get(word)
     if plural is None:
         _show_without_noun(ctx, site, word, name, json)
-    # A type that is also in CATALOG, such as tokens, has its own command only for the list.
-    elif plural in COMMANDS and (name is None or plural not in CATALOG):
+    elif _has_own_command(plural, name):
         run_command(ctx, plural, name, site.topology, json)
     elif name is None:
         _show_list(site, plural, json)
-    # `show topologies list` falls through to the list, unless a topology is named "list".
-    elif plural == "topologies" and (name != "list" or name in applied_names(site.client)):
+    elif plural == "topologies" and not _is_list_verb(site, name):
         print_topology(site, topology_name(site.client, name), json)
     else:
         _show_named(ctx, site, plural, name, json)
+
+
+def _has_own_command(plural: str, name: str | None) -> bool:
+    """Check whether another command shows the type. For a type in CATALOG, it shows only the list."""
+    return plural in COMMANDS and (name is None or plural not in CATALOG)
+
+
+def _is_list_verb(site: Site, word: str) -> bool:
+    """Check whether the word after `show topologies` is the verb "list" and not a topology's name."""
+    return word == "list" and word not in applied_names(site.client)
 
 
 def _show_list(site: Site, plural: str, json: bool) -> None:
@@ -128,21 +148,10 @@ def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
 
 
 def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
-    if name is None and _is_address(word):
-        _show_named(ctx, site, "addresses", word, json)
+    """Handle a first word that is not an object type, such as a name, an address or a file."""
+    if name is None and _show_if_found(ctx, site, word, json):
         return
-    try:
-        matches = _search_all(site, word) if name is None else []
-    except Unreachable:
-        # A misspelled object type can be reported even without the daemon.
-        if suggestions.similar_noun(word) is None:
-            raise
-        raise suggestions.unknown_noun(word, name) from None
-    if matches:
-        print_matches(site, word, matches, json)
-    elif name is None and (is_file(word) or (may_be_file(word) and "." in word)):
-        print_topology(site, topology_name(site.client, word), json)
-    elif word.lower() in NOUNS:
+    if word.lower() in NOUNS:
         show_objects(ctx, site, word.lower(), name, json)
     elif name is not None:
         raise suggestions.unknown_noun(word, name)
@@ -150,11 +159,31 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
         raise suggestions.unknown_word(word, _names_to_suggest(site))
 
 
+def _show_if_found(ctx: typer.Context, site: Site, word: str, json: bool) -> bool:
+    """Show the address, objects or topology file that `word` names. Return False if it names none."""
+    if _is_address(word):
+        _show_named(ctx, site, "addresses", word, json)
+        return True
+    try:
+        matches = _search_all(site, word)
+    except Unreachable:
+        # A misspelled object type can be reported even without the daemon.
+        if suggestions.similar_noun(word) is None:
+            raise
+        raise suggestions.unknown_noun(word, name=None) from None
+    if matches:
+        print_matches(site, word, matches, json)
+        return True
+    if is_file(word) or (may_be_file(word) and "." in word):
+        print_topology(site, topology_name(site.client, word), json)
+        return True
+    return False
+
+
 def _names_to_suggest(site: Site) -> list[str]:
-    """Return the names of the main objects and the VMs. Interfaces, ports and links are left out."""
-    main_types, vm_types, *_ = SEARCH_ORDER
+    """Return the names of the main objects and the VMs, but not those of interfaces, ports and links."""
     names: list[str] = []
-    for plural in (*main_types, *vm_types):
+    for plural in (*_MAIN_TYPES, "vms"):
         for view in _read_if_available(site, plural):
             names += CATALOG[plural].all_names(view)
     return names

@@ -59,7 +59,7 @@ def read_subnets(site: Site) -> list[LeasedSubnet]:
 def lease_state(address: str, part: HealthView | None) -> LeaseState:
     """Work out from a health report whether a VM is using its DHCP address.
 
-    The result is 'taken' if the VM replies at that address.
+    `part` is the report on the VM's interface. The result is 'taken' if the VM replies at that address.
     """
     if part is None or part.health in (Health.UNKNOWN, Health.UNCHECKED):
         return "unknown"
@@ -67,12 +67,13 @@ def lease_state(address: str, part: HealthView | None) -> LeaseState:
         return "inactive"
     if part.health is Health.OK:
         return "taken"
-    # Ignore faults that do not affect this DHCP lease, such as an IPv6 fault for an IPv4 lease.
+    # The first fault that is limited to an IP version or to large packets decides.
     for blockage in part.blocks:
         if blockage.ip_version:
             ip_version = 6 if ":" in address else 4
-            return "not taken" if blockage.ip_version == ip_version else "taken"
-        if blockage.larger_than:
+            blocks_address = blockage.ip_version == ip_version
+            return "not taken" if blocks_address else "taken"
+        if blockage.larger_than:  # Only packets above this size are lost, so the VM still replies.
             return "taken"
     return "not taken" if part.health is Health.DOWN else "unknown"
 

@@ -70,6 +70,7 @@ def missing_hosts_text(site: Site) -> str:
     """
     from vswitchctl.topology.similar_names import list_some
 
+    # The key "*" is not a host. It means that the daemon could not list the other hosts.
     hosts = sorted(site.missing_hosts.keys() - {"*"})
     if not hosts:
         return ""

@@ -42,26 +42,11 @@ def choose_hosts(
     If a host's tunnel address is unknown, the host gets an example address outside the subnets in `taken`.
     Raise UserError if there are not enough example addresses.
     """
-    names = list(request.hosts or filter(is_name, cluster))
-    checks = []
-    if not request.hosts and len(names) < 2:
-        names = names or list(filter(is_name, [own_name]))
-        unused_examples = [name for name in EXAMPLE_HOSTS if name not in names]
-        missing_count = len(EXAMPLE_HOSTS) - len(names)
-        # Take the last names, so that this host stands in for example-1.
-        examples = unused_examples[-missing_count:]
-        names += examples
-        checks.append(
-            f"No cluster was found, so these host names are only examples: {', '.join(examples)}. Form "
-            "the cluster first. Then replace the examples with the host names from 'vswitchctl show "
-            "hosts'."
-        )
+    names, checks = _choose_names(request, own_name, cluster)
     if request.template is not Template.OVERLAY:
         return SiteHosts(dict.fromkeys(names, ""), " ".join(checks))
-    detected_addresses = {
-        own_name: _own_address(request, host),
-        **{name: ip for name, ip in cluster.items() if ip},
-    }
+    detected_addresses = {own_name: _own_address(request, host)}
+    detected_addresses.update((name, ip) for name, ip in cluster.items() if ip)
     addresses = {name: request.hosts.get(name) or detected_addresses.get(name, "") for name in names}
     proposed = [name for name in names if addresses[name] and not request.hosts.get(name)]
     if proposed:
@@ -81,8 +66,28 @@ def choose_hosts(
             )
         addresses.update({name: f"{ip}/24" for name, ip in zip(unknown, subnet.hosts(), strict=False)})
         checks.append(f"Replace the example tunnel address of these hosts: {', '.join(unknown)}.")
-    addresses = {name: _with_prefix(address, host) for name, address in addresses.items()}
-    return SiteHosts(addresses, " ".join(checks))
+    with_prefixes = {name: _with_prefix(address, host) for name, address in addresses.items()}
+    return SiteHosts(with_prefixes, " ".join(checks))
+
+
+def _choose_names(request: Request, own_name: str, cluster: Mapping[str, str]) -> tuple[list[str], list[str]]:
+    """Return the host names, and the notes that ask the user to check them."""
+    if request.hosts:
+        return list(request.hosts), []
+    members = [name for name in cluster if is_name(name)]
+    if len(members) >= 2:
+        return members, []
+    real_names = members or list(filter(is_name, [own_name]))
+    unused_examples = [name for name in EXAMPLE_HOSTS if name not in real_names]
+    missing_count = len(EXAMPLE_HOSTS) - len(real_names)
+    # Take the last names, so that this host stands in for example-1.
+    examples = unused_examples[-missing_count:]
+    check = (
+        f"No cluster was found, so these host names are only examples: {', '.join(examples)}. Form "
+        "the cluster first. Then replace the examples with the host names from 'vswitchctl show "
+        "hosts'."
+    )
+    return [*real_names, *examples], [check]
 
 
 def _own_address(request: Request, host: HostNetwork) -> str:

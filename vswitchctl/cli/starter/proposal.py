@@ -67,26 +67,41 @@ class Proposal:
         return list(filter(None, checks))
 
 
-def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping[str, str]) -> Proposal:
-    """Propose a value for every option that the user omitted. Raise UserError if an option is unusable."""
+@dataclass(frozen=True, slots=True)
+class _WayOut:
+    """How the VMs reach the outside. The fields have the same meaning as in `Proposal`."""
+
+    uplink: UplinkChoice | None = None
+    outside: Outside | None = None
+    through_host: bool = False
+    no_uplink_check: str = ""
+
+
+def _choose_way_out(request: Request, host: HostNetwork) -> _WayOut:
+    """Choose between the host's own address, an uplink and no connection to the outside."""
     uplink = choose_uplink(request, host)
     if uplink is None and request.template is Template.TRUNK:
         uplink = PLACEHOLDER_UPLINK
     outside = None if uplink is None else _propose_outside(request, host, uplink)
     wants_uplink = bool(request.interface or request.outside_address or request.next_hop)
     has_spare_nic = uplink is not None and not uplink.shared and outside is not None
-    through_host = request.template is Template.NAT and not wants_uplink and not has_spare_nic
-    no_uplink_check = ""
-    if through_host:
-        uplink = outside = None
-        no_uplink_check = "" if host.default_routes else NO_DEFAULT_ROUTE
-    elif outside is None:
-        reason = _why_no_uplink(request, host, uplink)
-        if wants_uplink:
-            option = "--interface DEVICE" if uplink is None else "--outside-address ADDRESS/PREFIX"
-            raise UserError(f"cannot connect the VMs to the outside, because {reason}", f"add {option}")
-        uplink = None
-        no_uplink_check = f"The VMs cannot reach the outside network, because {reason}. {ADD_UPLINK}"
+    if request.template is Template.NAT and not wants_uplink and not has_spare_nic:
+        return _WayOut(through_host=True, no_uplink_check="" if host.default_routes else NO_DEFAULT_ROUTE)
+    if outside is not None:
+        return _WayOut(uplink=uplink, outside=outside)
+    reason = _why_no_uplink(request, host, uplink)
+    if wants_uplink:
+        option = "--interface DEVICE" if uplink is None else "--outside-address ADDRESS/PREFIX"
+        raise UserError(f"cannot connect the VMs to the outside, because {reason}", f"add {option}")
+    check = f"The VMs cannot reach the outside network, because {reason}. {ADD_UPLINK}"
+    return _WayOut(no_uplink_check=check)
+
+
+def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping[str, str]) -> Proposal:
+    """Propose a value for every option that the user omitted. Raise UserError if an option is unusable."""
+    way_out = _choose_way_out(request, host)
+    uplink = way_out.uplink
+    outside = way_out.outside
     taken = [] if outside is None else [outside.address.network]
     hosts = SiteHosts({})
     if request.template is not Template.NAT:
@@ -105,13 +120,15 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
         outside=outside,
         hosts=hosts,
         bridge=bridge,
-        no_uplink_check=no_uplink_check,
-        through_host=through_host,
+        no_uplink_check=way_out.no_uplink_check,
+        through_host=way_out.through_host,
     )
 
 
 def _propose_outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
+    """Take the outside addresses from the options, the uplink's LAN, the default route or an example."""
     if request.outside_address is not None or request.next_hop is not None:
+        # The options determine the subnet, so no device is needed.
         return choose_outside(request, host, lan_device="")
     # The subnets on a VLAN trunk cannot be detected, so give the router an example address.
     if request.template is Template.TRUNK:
