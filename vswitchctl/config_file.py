@@ -37,8 +37,10 @@ def path() -> Path | None:
 def read() -> dict[str, str]:
     """Return the values of the settings by their lowercase names. Raise UserError if the file is invalid."""
     file = path()
+    if file is None:
+        return {}
     try:
-        text = "" if file is None else file.read_text(encoding="utf-8-sig")
+        text = file.read_text(encoding="utf-8-sig")
     except FileNotFoundError:
         return {}
     except PermissionError as error:

@@ -92,6 +92,7 @@ def _print_rows(drops: Iterator[DroppedPacket]) -> int:
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
     with Live(_build_table(rows), console=console(), auto_refresh=False) as live:
         for view in drops:
+            # A row stands for one kind of packet from one source, on one bridge of one host.
             key = view.bridge + view.host, view.entered, view.packet
             rows.pop(key, None)  # Move the row to the end, so that the first row is the stalest.
             rows[key] = view

@@ -58,9 +58,9 @@ def _line(label: str, text: str) -> str:
 def print_flows(view: TraceView) -> None:
     """Print whether a traced packet arrives, and the OpenFlow flows that the packet and its reply match."""
     print_text(view.sentence)
-    for title, path in (("request", view.forth), ("reply", view.back)):
-        if path is not None and path.hops:
-            _print_path(title, path)
+    for title, way in (("request", view.forth), ("reply", view.back)):
+        if way is not None and way.hops:
+            _print_path(title, way)
 
 
 def _print_path(title: str, way: Way) -> None:

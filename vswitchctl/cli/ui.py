@@ -147,6 +147,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
     from vswitchctl.page.local import ONE_TIME_CODE_PATH, local_page
 
+    # API requests need `key`. The browser that is opened below gets it in exchange for the one-time `code`.
     key = secrets.token_urlsafe(24)
     code = secrets.token_urlsafe(24)
     app = local_page(daemon, key, code)

@@ -27,11 +27,11 @@ from vswitchctl.settings import Settings
 
 def warn_about_cluster(settings: Settings) -> None:
     """Print a warning that says whether the database cluster keeps its majority without this host."""
-    others = Departure(settings).other_members()
-    if not others:
+    is_running_by_address = Departure(settings).other_members()
+    if not is_running_by_address:
         return
-    running = sum(others.values())
-    total = len(others) + 1
+    running = sum(is_running_by_address.values())
+    total = len(is_running_by_address) + 1
     effect = (
         "keeps its majority"
         if 2 * running > total

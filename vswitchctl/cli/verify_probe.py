@@ -40,13 +40,13 @@ def probe_differences(
     Raise UserError if the topology has no namespace on this host, or if the caller is not root.
     """
     topology = matrix.topology
-    source_endpoints = _in_namespaces(topology, sources)
+    possible_senders = _in_namespaces(topology, sources)
     receivers = _in_namespaces(topology, targets)
     elsewhere = _namespaces_elsewhere(topology)
     external = {name for name, node in topology.nodes.items() if has_own_namespace(node) and node.external}
     # No probe can run in a namespace that is on another host or belongs to another program.
     absent = elsewhere | external
-    senders = [endpoint for endpoint in source_endpoints if split_end(endpoint).node not in absent]
+    senders = [endpoint for endpoint in possible_senders if split_end(endpoint).node not in absent]
     local_receivers = {endpoint for endpoint in receivers if split_end(endpoint).node not in absent}
 
     sample = choose_sample(matrix, senders, receivers, limit)
@@ -108,16 +108,17 @@ def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
     Raise UserError if none of the namespaces is on this host.
     """
     namespaces = {name for name, node in topology.nodes.items() if has_own_namespace(node)}
-    absent = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
-    if absent and absent == namespaces:
+    missing = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
+    if missing and missing == namespaces:
         raise UserError(
             (
                 f"--probe sends packets from the namespaces of this host, but topology '{topology.name}' "
                 "has no namespace on this host"
             ),
-            f"run the command on {_format_hosts(topology, absent)}, or leave out --probe",
+            f"run the command on {_format_hosts(topology, missing)}, or leave out --probe",
         )
-    return absent if topology.hosts else frozenset()
+    # A topology that declares no hosts has no namespace on another host.
+    return missing if topology.hosts else frozenset()
 
 
 def _format_hosts(topology: Topology, nodes: Collection[str]) -> str:
@@ -126,11 +127,11 @@ def _format_hosts(topology: Topology, nodes: Collection[str]) -> str:
     return f"host {' or '.join(hosts)}" if hosts else "the host that has the topology's namespaces"
 
 
-def _not_probed(topology: Topology, absent: Collection[str]) -> str:
+def _not_probed(topology: Topology, remote: Collection[str]) -> str:
     return (
         "This command cannot send probes from namespaces on other hosts. Those namespaces were tested only "
         "as ping destinations. To send probes from those namespaces, run the command on "
-        f"{_format_hosts(topology, absent)}."
+        f"{_format_hosts(topology, remote)}."
     )
 
 
@@ -160,7 +161,7 @@ def _compare_ip_probes(
             if matrix.endpoints[endpoint].node == matrix.endpoints[probe.source].node:
                 continue
             packet = SampledPacket(probe.source, endpoint, traffic_index[probe.traffic])
-            should_reply = matrix.verdicts(probe.source, endpoint)[packet.traffic].reaches
+            should_reply = _verdict(matrix, probe, endpoint, traffic_index).reaches
             has_replied = endpoint in responders
             if has_replied == should_reply:
                 continue
@@ -195,14 +196,14 @@ def _compare_frame_probes(
             yield _build_difference(matrix, packet, f"endpoint {receiver} {verb} the frame")
 
 
-def _build_difference(matrix: Expectations, question: SampledPacket, found: str) -> DifferenceView:
-    verdict = matrix.verdicts(question.source, question.to)[question.traffic]
-    source = matrix.endpoints[question.source]
-    to = matrix.endpoints[question.to]
+def _build_difference(matrix: Expectations, packet: SampledPacket, found: str) -> DifferenceView:
+    verdict = matrix.verdicts(packet.source, packet.to)[packet.traffic]
+    source = matrix.endpoints[packet.source]
+    to = matrix.endpoints[packet.to]
     return DifferenceView(
-        source=question.source,
-        to=question.to,
-        traffic=matrix.traffic[question.traffic].text,
+        source=packet.source,
+        to=packet.to,
+        traffic=matrix.traffic[packet.traffic].text,
         expected=verdict.reaches,
         reason=explain_verdict(verdict, source, to),
         shown_by="packets",

@@ -45,8 +45,7 @@ MAX_LINES = 20
 
 MAX_NAMED_PAIRS = 3
 
-ADDRESS = Why.ADDRESS.value
-BY_RULES = (Why.RULE.value, Why.NO_RULE.value)
+ACL_REASONS = (Why.RULE.value, Why.NO_RULE.value)
 
 
 class Axis(NamedTuple):
@@ -99,9 +98,9 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     """
     cells = {(cell.source, cell.to): cell for cell in view.cells}
     tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
-    reached = {to for source, to in cells if source in tenant_groups} | tenant_groups
+    column_groups = tenant_groups | {to for source, to in cells if source in tenant_groups}
     rows = _build_axis(view, tenant_groups)
-    columns = _build_axis(view, reached)
+    columns = _build_axis(view, column_groups)
     failed_pairs = {(difference.source, difference.to) for difference in view.differences}
     failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
     if len(columns) > MAX_COLUMNS:
@@ -110,17 +109,15 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
             f"{len(columns)} endpoint groups; use --json to get the matrix"
         )
         return
-    numbers = {column: str(number) for number, column in enumerate(columns, 1)}
-    names = [f"{numbers[row]} {row.label}" if row in numbers else row.label for row in rows]
-    row_set = set(rows)
-    print_table(
-        (f"tenant {tenant}", *numbers.values()),
-        (
-            (name, *(_cell_symbol(view, cells, row, column, failed_pairs) for column in columns))
-            for name, row in zip(names, rows, strict=True)
-        ),
-    )
-    others = [f"{numbers[column]} {column.label}" for column in columns if column not in row_set]
+    headings = {column: str(number) for number, column in enumerate(columns, 1)}
+
+    def table_row(row: Axis) -> tuple[str, ...]:
+        name = f"{headings[row]} {row.label}" if row in headings else row.label
+        symbols = [_cell_symbol(view, cells, row, column, failed_pairs) for column in columns]
+        return (name, *symbols)
+
+    print_table((f"tenant {tenant}", *headings.values()), map(table_row, rows))
+    others = [f"{headings[column]} {column.label}" for column in columns if column not in rows]
     if others:
         print_text(f"  endpoints of other tenants: {', '.join(others)}")
 
@@ -156,10 +153,10 @@ def _cell_symbol(
         return SELF
     if cell is None:
         return NONE
-    reaches = [cell.reaches[number] for number in _relevant_traffic(view, cell)]
+    reaches = [cell.reaches[index] for index in _relevant_traffic(view, cell)]
     if reaches and all(reaches):
         return ALL
-    if any(reaches) or _by_other_ways(view, cell):
+    if any(reaches) or _indirect_traffic(view, cell):
         return SOME
     return UNDECIDED if Why.UNDECIDED in cell.why else NONE
 
@@ -171,13 +168,16 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
     indexes into `view.traffic`.
     """
     traceable = [
-        index for index, why in enumerate(cell.why) if why != ADDRESS and not view.traffic[index].way
+        index
+        for index, why in enumerate(cell.why)
+        if why != Why.ADDRESS.value and view.traffic[index].way == Way.DIRECT.value
     ]
+    # Traffic that is not IP has the version 0.
     ip_traffic = [index for index in traceable if view.traffic[index].version]
     return ip_traffic or traceable
 
 
-def _by_other_ways(view: VerifyView, cell: CellView) -> list[int]:
+def _indirect_traffic(view: VerifyView, cell: CellView) -> list[int]:
     """Return the indexes of the traffic that passes only indirectly.
 
     Such traffic arrives by another `Way`, although it is blocked between the primary addresses.
@@ -198,8 +198,8 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
     indirect way come first, because a long list is cut.
     """
     cells = [cell for cell in view.cells if cell.selected]
-    with_indirect_way = [cell for cell in cells if _by_other_ways(view, cell)]
-    without_indirect_way = [cell for cell in cells if not _by_other_ways(view, cell)]
+    with_indirect_way = [cell for cell in cells if _indirect_traffic(view, cell)]
+    without_indirect_way = [cell for cell in cells if not _indirect_traffic(view, cell)]
     for cell in (*with_indirect_way, *without_indirect_way):
         yield from _cell_lines(view, cell)
 
@@ -220,9 +220,9 @@ def _cell_lines(view: VerifyView, cell: CellView) -> Iterator[str]:
     blocked = [index for index in relevant if not cell.reaches[index] and index not in undecided]
     if not blocked:
         return
-    indirect = _by_other_ways(view, cell)
+    indirect = _indirect_traffic(view, cell)
     passing = [index for index in relevant if cell.reaches[index]] + indirect
-    is_blocked_by_acl = any(cell.why[index] in BY_RULES for index in blocked)
+    is_blocked_by_acl = any(cell.why[index] in ACL_REASONS for index in blocked)
     if not passing and not is_blocked_by_acl:
         return
     yield f"{source} → {to}: {_format_traffic(view.traffic, passing) or 'nothing'}"
@@ -239,26 +239,32 @@ def _group_by_reason(cell: CellView, traffic_indexes: Iterable[int]) -> dict[str
     return indexes_by_reason
 
 
-def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
+def _format_traffic(traffic: Sequence[TrafficView], indexes: Sequence[int]) -> str:
     """Format a list of traffic types as a text such as 'icmp, tcp 80 (IPv4)'.
 
     The suffix '(IPv4)' means that IPv6 was checked too, but is not in the list.
     """
     parts = []
     for way in Way:
-        listed_versions: dict[str, list[int]] = {}
-        for number in numbers:
-            kind = traffic[number]
-            if kind.way == way:
-                listed_versions.setdefault(kind.name, []).append(kind.version)
-        checked_version_count = Counter(kind.name for kind in traffic if kind.way == way)
-        names = ", ".join(
-            name if len(versions) == checked_version_count[name] else f"{name} (IPv{versions[0]})"
-            for name, versions in listed_versions.items()
-        )
+        names = _format_traffic_names(traffic, indexes, way)
         if names:
             parts.append(f"{names} {WAY_WORDS[way]}" if way else names)
     return "; ".join(parts)
+
+
+def _format_traffic_names(traffic: Sequence[TrafficView], indexes: Sequence[int], way: Way) -> str:
+    """Name the traffic types at `indexes` that use `way`."""
+    listed_versions: dict[str, list[int]] = {}
+    for index in indexes:
+        kind = traffic[index]
+        if kind.way == way:
+            listed_versions.setdefault(kind.name, []).append(kind.version)
+    checked_version_count = Counter(kind.name for kind in traffic if kind.way == way)
+    names = []
+    for name, versions in listed_versions.items():
+        has_all_versions = len(versions) == checked_version_count[name]
+        names.append(name if has_all_versions else f"{name} (IPv{versions[0]})")
+    return ", ".join(names)
 
 
 def _print_lines(lines: Iterable[str]) -> None:
@@ -393,6 +399,7 @@ def summary(view: VerifyView) -> str:
     pairs = sum(cell.pairs for cell in view.cells)
     reach = sum(cell.pairs for cell in view.cells if any(cell.reaches))
     proof = view.proof
+    # `proof.asked` counts the tested packets, and `proof.of` counts the possible ones.
     packets = counted(max(proof.asked, proof.of), "packet")
     if proof.asked < proof.of:
         packets = f"{proof.asked} of {packets}"

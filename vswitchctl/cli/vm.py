@@ -73,12 +73,17 @@ def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
     if json:
         print_json(views)
         return
-    rows = [(view, row) for view in views for row in _vm_rows(view, health)]
-    print_views(VM_COLUMNS, [row for _, row in rows], [view for view, _ in rows])
+    rows = []
+    view_of_each_row = []
+    for view in views:
+        for row in _vm_rows(view, health):
+            rows.append(row)
+            view_of_each_row.append(view)
+    print_views(VM_COLUMNS, rows, view_of_each_row)
     _print_reasons(views)
-    for part in health.values():
-        if part.is_fault:
-            print_text(f"{part.entity} is {part.health}: {part.reason}")
+    for report in health.values():
+        if report.is_fault:
+            print_text(f"{report.entity} is {report.health}: {report.reason}")
 
 
 def _read_health(client: Client) -> NicHealth:
@@ -87,10 +92,10 @@ def _read_health(client: Client) -> NicHealth:
     from vswitchctl.model.views.health import HealthView
 
     try:
-        parts = client.list("/health", HealthView, kind="vm-interface")
+        reports = client.list("/health", HealthView, kind="vm-interface")
     except NotFound:  # Show no health data if the daemon is too old to have the /health route.
         return {}
-    return {(part.host, part.topology, part.entity): part for part in parts}
+    return {(report.host, report.topology, report.entity): report for report in reports}
 
 
 def _vm_rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
@@ -98,15 +103,16 @@ def _vm_rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
     for nic in view.nics:
         yield (*head, *_nic_cells(nic, health.get((view.host, nic.topology, nic.entity))))
     if not view.nics:
-        yield (*head, "", "", "", "", "", "", "", "")
+        empty_cells = [""] * (len(VM_COLUMNS) - len(head))
+        yield (*head, *empty_cells)
 
 
-def _nic_cells(nic: NicView, part: HealthView | None) -> Sequence[str | Text]:
+def _nic_cells(nic: NicView, report: HealthView | None) -> Sequence[str | Text]:
     status = status_text(nic.status) if nic.status is not None else "not declared"
     origin = f" ({nic.addresses_from})" if nic.addresses_from not in ("", "topology") else ""
     entity = f"{nic.topology}/{nic.entity}" if nic.topology else ""
     addresses = ", ".join(nic.addresses) + origin
-    health = status_text(part.health) if part is not None else ""
+    health = status_text(report.health) if report is not None else ""
     return nic.mac, nic.device, nic.bridge, nic.network, status, health, addresses, entity
 
 
@@ -118,7 +124,8 @@ def _print_reasons(views: Sequence[VmView]) -> None:
         if view.problem:
             terminal.print(Text.assemble((view.domain, "bold"), f": {view.problem}"))
         for nic in view.nics:
-            # The table already says that the VM is shut off. A refused NIC belongs to a node instead.
+            # Skip a NIC that only waits for its VM, because the table says that the VM is shut off.
+            # The entity of a refused NIC is a node instead of an interface, so its reason is printed.
             is_expected = view.state == "shut off" and nic.status == "pending"
             if is_expected and Section.INTERFACES.has(nic.entity):
                 continue
@@ -213,7 +220,7 @@ def release(ctx: typer.Context, domain: DomainArgument, json: JsonOption = False
         print_json(view)
         return
     for nic in view.nics:
-        if not view.domain:
+        if not view.domain:  # The user gave a MAC address instead of a VM.
             print_text(f"No address is reserved for {nic.mac} in network {nic.network} any more.")
             continue
         addresses = f" The MAC address keeps {', '.join(nic.addresses)}." if nic.addresses else ""

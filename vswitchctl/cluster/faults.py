@@ -48,7 +48,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
         )
     if cluster.state == FAILED:
         others = " ".join(member.address for member in cluster.members if not member.here)
-        copy = f"vswitchctl db join --replace --yes {_local_address(cluster)} {others}"
+        rejoin_command = f"vswitchctl db join --replace --yes {_local_address(cluster)} {others}"
         yield Fault(
             "error",
             (
@@ -56,7 +56,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
                 "database log and no longer stores changes"
             ),
             "free some disk space on the member's host, so that its daemon can restart the server"
-            + (f". If it stays failed, run: {copy}" if others else ""),
+            + (f". If it stays failed, run: {rejoin_command}" if others else ""),
         )
     elif cluster.writable and cluster.damage:
         yield Fault(

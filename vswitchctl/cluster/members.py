@@ -157,11 +157,14 @@ class Cluster:
                     "run the command on a host that is a member of a cluster",
                 )
             if len(view.members) == 1:
-                self._replace_file(write_standalone, "cluster").unlink()
+                saved_file = self._replace_file(write_standalone, "cluster")
+                saved_file.unlink()
                 return None
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
-            if not self._server.wait(LEAVE_SECONDS, "=="):
+            # Without an expected row, `wait` waits until the server no longer has the database.
+            has_left = self._server.wait(LEAVE_SECONDS, "==")
+            if not has_left:
                 # Leaving the cluster timed out, so restart the database server to cancel the attempt.
                 # Without a restart, this host would leave unexpectedly once the cluster has a quorum again.
                 self._server.down()
@@ -250,8 +253,8 @@ class Cluster:
     @property
     def here(self) -> bool:
         """Check whether this host serves the database, either standalone or as a cluster member."""
-        private = self._settings.database_remote() == self._settings.private_intent_remote
-        return private or self._server.clustered
+        uses_local_database = self._settings.database_remote() == self._settings.private_intent_remote
+        return uses_local_database or self._server.clustered
 
     def _check_log(self) -> None:
         """Raise Unreachable if the database server is stopped and its Raft log is too damaged to start."""
@@ -320,22 +323,22 @@ class Cluster:
                 ),
             )
 
-    def _replace_file(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
+    def _replace_file(self, create_file: Callable[[Path, Path], object], backup_suffix: str) -> Path:
         """Restart the database server with a new database file, and roll back if an error occurs.
 
-        The callback `make(new_path, old_path)` creates the new file. The old file, if there is one, becomes a
-        backup whose name ends in `kept_as`. Returns the path of the backup.
+        The callback `create_file(new_path, old_path)` creates the new file. The old file, if there is one,
+        becomes a backup whose name ends in `backup_suffix`. Returns the path of the backup.
         """
         file = self._server.file
         was_running = self._server.daemon.pid is not None
         new_file = file.with_name(f"{file.name}.new")
-        saved_file = file.with_name(f"{file.name}.{kept_as}")
+        saved_file = file.with_name(f"{file.name}.{backup_suffix}")
         make_private(file.parent)
         for path in (new_file, saved_file):
             path.unlink(missing_ok=True)
         self._server.down()
         try:
-            make(new_file, file)
+            create_file(new_file, file)
             if file.exists():
                 saved_file.hardlink_to(file)  # Back up with a hard link, which needs no extra disk space.
             new_file.replace(file)
@@ -355,6 +358,7 @@ class Cluster:
         if self._server.daemon.pid is not None:
             if self.raft_status().state != JOINING:
                 return
+            # The new server is still trying to join, so stop it and discard its file.
             self._server.down()
             self._server.file.unlink()
         if saved_file.exists():
@@ -409,14 +413,14 @@ class Cluster:
         """
         deadline = time.monotonic() + LEAVE_SECONDS
         while True:
-            index = self._server.says("index")
+            log_position = self._server.says("index")
             if member.id not in {listed_member.id for listed_member in self.status().members}:
                 return
             with contextlib.suppress(UserError):  # Retry if the removal fails during a Raft election.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
                 raise _removal_timeout_error(member.address)
-            self._server.wait(ELECTION_TIMEOUT, "!=", index)
+            self._server.wait(ELECTION_TIMEOUT, "!=", log_position)  # Wait for the next log entry.
 
 
 def _read_topology_names(file: Path) -> set[str]:

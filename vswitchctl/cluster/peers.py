@@ -190,6 +190,7 @@ class Peers:
     def _ask(
         self, host: str, peer_request: PeerRequest, read_hosts: Callable[[], Mapping[str, StoredHost]]
     ) -> Reply:
+        # `peer_request.seconds` is the read timeout of the request.
         deadline = time.monotonic() + LIST_TIMEOUT + peer_request.seconds
         response = self._open(host, self._find_address(host, read_hosts()), peer_request)
         try:

@@ -137,7 +137,8 @@ def _count_missing_entries(details: str, log: str) -> int:
     match = _MATCH_INDEX.search(details)
     if match is None:
         return 0
-    last_index = int(re.findall(r"[0-9]+", log)[1]) - 1
+    next_index = int(re.findall(r"[0-9]+", log)[1])
+    last_index = next_index - 1
     member_index = int(match[1])
     return max(0, last_index - member_index)
 

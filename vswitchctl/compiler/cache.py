@@ -147,7 +147,7 @@ class Cache:
     """Runs the steps of the compiler on demand, and caches the latest result of each step."""
 
     def __init__(self) -> None:
-        # The entry for `ITEMS` is only a placeholder, because each step gets its own `Items` cache.
+        # The result of `ITEMS` is the key itself. `_refresh` replaces it with the step's own `Items` cache.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
         self._up_to_date: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}
@@ -157,8 +157,10 @@ class Cache:
     def set(self, value: Value[T], content: T) -> None:
         """Store `content` in the cache under the key `value`."""
         previous = self._entries.get(value)
-        if previous is not None and previous.arguments[0] is content:
-            return
+        if previous is not None:
+            last_content = previous.arguments[0]
+            if last_content is content:
+                return
         self._store(value, _Entry(arguments=(content,), result=content))
         # `_store` keeps the previous result if the new content compares equal to it.
         has_changed = previous is not None and self._entries[value].result is not previous.result

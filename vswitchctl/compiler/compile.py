@@ -116,7 +116,7 @@ def _remarks(wiring: Wiring, feature_remarks: Mapping[str, Mapping[Owner, Remark
 
 _cookie_owners = Step(Owners, LAYOUT), Step(Owners, POLICY, RULE_PLACES)
 _state_fields = Collected[str, Any](lambda _, hooks: hooks.state_fields)
-# Maps each host-wide step to its result. The lambda uses the step itself as the key.
+# `Collected` replaces each step among the values with its result, so this maps host-wide steps to results.
 _host_results = Collected[Value[Any], Any](lambda _, hooks: {value: value for value in hooks.host_steps})
 _underlays = Collected[str, DesiredState](lambda name, hooks: {name: hooks.underlay})
 
@@ -193,7 +193,8 @@ class Compiler:
         """Find the topology whose tunnels caused the last compile error. Return its name, or None.
 
         This method adds the topologies one by one, oldest first, until compiling their tunnels fails. If two
-        topologies conflict, it returns the one that changed last.
+        topologies conflict, it returns the one that changed last. `age` is a sort key that is larger for
+        older tunnels.
         """
         accepted: list[TunnelEnds] = []
         for candidate in sorted(self._cache.get(TUNNEL_ENDS), key=age, reverse=True):
@@ -234,7 +235,7 @@ class Compiler:
             name: self._compilers.get(name) or TopologyCompiler(self._apps) for name in sorted(names)
         }
 
-        def topologies() -> Iterator[tuple[TopologyCompiler, Stored]]:
+        def topologies_with_progress() -> Iterator[tuple[TopologyCompiler, Stored]]:
             for name, compiler in self._compilers.items():
                 if name in intent:
                     begin(name)
@@ -242,8 +243,9 @@ class Compiler:
             begin("")
 
         cache = self._cache
+        # The host-wide steps need the tunnel endpoints of all topologies, so a first pass collects them.
         tunnel_ends = list(beside)
-        for compiler, stored in topologies():
+        for compiler, stored in topologies_with_progress():
             if stored.topology.hosts:
                 wiring = compiler.evaluate(host_wiring, stored, facts)
                 if wiring.ends:
@@ -252,7 +254,9 @@ class Compiler:
         set_fields(cache, FACT_INPUTS, facts)
         ends = cache.get(TUNNEL_ENDS)
         host_results = cache.get(_host_results).items()
-        parts = [compiler.compile(stored, facts, host_results) for compiler, stored in topologies()]
+        parts = [
+            compiler.compile(stored, facts, host_results) for compiler, stored in topologies_with_progress()
+        ]
         if ends and with_underlay:
             parts += cache.get(_underlays).values()
         cache.set(_NETLINK_PARTS, SameObjects(part.netlink for part in parts))
@@ -276,6 +280,7 @@ def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
     keyword argument.
     """
     for name in _EMPTY_FIELDS.keys() - merged.keys():
+        # The type of a field's default value tells whether the field is a dict, a set or a tuple.
         kind = type(_EMPTY_FIELDS[name])
         values = [getattr(part, name) for part in parts]
         if kind is dict:

@@ -122,6 +122,7 @@ def all_endpoints(networks: Mapping[str, Mapping[str, Endpoint]]) -> dict[str, E
 def _named_endpoint(topology: str, node_name: str, name: str, node: Namespace | Vm) -> tuple[str, Endpoint]:
     end = f"{node_name}:{name}"
     interface = node.interfaces[name]
+    # Without a declared MAC address, a namespace gets a derived one, and a VM's is in the interface name.
     mac = interface.mac or (derived_mac(topology, end) if isinstance(node, Namespace) else nic_of(name))
     any_mac = _allows_other_macs(interface, mac)
     return end, Endpoint(

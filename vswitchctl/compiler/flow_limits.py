@@ -64,7 +64,10 @@ class FlowLimit(NamedTuple):
 
 
 class EntityBudget(NamedTuple):
-    """A limit on the number of flows that a single topology object, such as one ACL, may need."""
+    """A limit on the number of flows that a single topology object, such as one ACL, may need.
+
+    `entity_flows` describes `measure`, and `entity_errors` describes the arguments of `check`.
+    """
 
     maximum: int
     measure: Callable[[Topology], Mapping[str, int]]
@@ -118,6 +121,7 @@ def _measure_network_copies(topology: Topology) -> Usage:
     Each bridge after the first needs its own copy of every network. For example, 10 networks on 3 bridges
     need 20 copies.
     """
+    # Skip the counting if the limit would hold even if every node were a bridge.
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
     bridges = Counter(node.host for node in topology.nodes.values() if type(node) is Bridge)
@@ -139,7 +143,7 @@ _NETWORK_COPIES = FlowLimit(
 def limit_errors(
     topology: Topology,
     sources: Mapping[str, str],
-    stored_versions: Callable[[], Iterable[Topology]] = tuple,
+    stored_versions: Callable[[], Iterable[Topology]] = lambda: (),
     kinds: Collection[LimitKind] = (*LAYOUT_LIMITS, *POLICY_LIMITS),
 ) -> Iterator[Finding]:
     """Yield an error for each flow limit that the topology exceeds.
@@ -158,6 +162,7 @@ def limit_errors(
             continue
         place = place_in(sources, topology, path)
         match path:
+            # Point at the port forward's own line if it is known. The IDs of forwards count from 1.
             case ("routers", str(name), "forwards", int(index)):
                 forward = Section.ROUTERS.part(name, "forwards", index + 1)
                 place = place_of_source(sources.get(forward, str(place)))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import fields
 from itertools import filterfalse
 from operator import is_
-from typing import Any
+from typing import Any, Final
 
 from vswitchctl.errors import InternalError
 from vswitchctl.model.flow import Entry, FlowTable, PartedTable
@@ -18,8 +18,12 @@ from vswitchctl.runtime.memo import same
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
 """The inputs of a part and its flows. This is a plain tuple, because every port has several."""
-Items = Mapping[Callable[[Any], Part], Sequence[Any]]
+ItemsByFunction = Mapping[Callable[[Any], Part], Sequence[Any]]
 """Maps a flow-generating function to the objects, such as ports, for which it is called."""
+
+# These are the positions in a `CachedPart`.
+_INPUTS: Final = 0
+_TABLE: Final = 1
 
 ALL_SWITCH_FIELDS = tuple(spec.name for spec in fields(Switch))
 
@@ -54,7 +58,7 @@ class _AppCompiler:
         self._removed_parts: dict[Hashable, CachedPart] = {}
         # Store names instead of `Part` objects, to avoid a reference cycle.
         self._single_part_names: list[Hashable] = []
-        self._items: Items = {}
+        self._items: ItemsByFunction = {}
         self._tables: dict[Hashable, FlowTable] = {}
 
     def compile(self, switch: Switch) -> Mapping[Hashable, FlowTable]:
@@ -62,13 +66,14 @@ class _AppCompiler:
         if self._last_inputs and same(self._last_inputs, inputs):
             return self._tables
         parts = list(self._list_parts(switch, inputs))
-        count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
+        part_count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
         if self._cached_parts:
             removed, added = _diff_parts(self._single_part_names, self._items, parts)
             self._replace(removed, added, switch)
         # Rebuild the flow cache if its size is wrong, as on the first run or with duplicate keys.
-        if len(self._cached_parts) != count:
-            self._replace(list(self._cached_parts), single(parts), switch)
+        if len(self._cached_parts) != part_count:
+            all_parts = single(parts)  # This expands each group into its individual parts.
+            self._replace(removed=list(self._cached_parts), added=all_parts, switch=switch)
         self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
         self._items = _group_items(parts)
         self._last_inputs = inputs
@@ -91,13 +96,14 @@ class _AppCompiler:
             cached.pop(name, None)
             tables.pop(name, None)
         for name, inputs, build_flows in added:
+            # Reuse the current entry, or else a recently removed one, if it has the same inputs.
             entry = self._cached_parts.get(name)
-            if entry is None or entry[0] != inputs:
+            if entry is None or entry[_INPUTS] != inputs:
                 entry = self._removed_parts.get(name)
-            if entry is None or entry[0] != inputs:
+            if entry is None or entry[_INPUTS] != inputs:
                 entry = inputs, self._build_table(build_flows(*inputs), switch)
             cached[name] = entry
-            tables[name] = entry[1]
+            tables[name] = entry[_TABLE]
         # Cache the removed flows until the next update, in case they are added again.
         # A new port's flows are built for a preview, dropped, and needed again once the port exists.
         self._removed_parts = {}
@@ -120,7 +126,7 @@ class _AppCompiler:
 
 
 def _diff_parts(
-    old_single_names: Iterable[Hashable], old_items: Items, parts: Iterable[Part | Parts]
+    old_single_names: Iterable[Hashable], old_items: ItemsByFunction, parts: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
     """Return the keys to remove from the flow cache, and the new entries to add.
 
@@ -134,6 +140,7 @@ def _diff_parts(
         old, new = _strip_common_items(old_items.get(make_part, ()), new_items.get(make_part, ()))
         old_by_id = _by_identity(old)
         new_by_id = _by_identity(new)
+        # Remove the parts of the objects that are only in `old`, and add those that are only in `new`.
         for identity in filterfalse(new_by_id.__contains__, old_by_id):
             removed.append(make_part(old_by_id[identity]).name)
         for identity in filterfalse(old_by_id.__contains__, new_by_id):
@@ -141,7 +148,7 @@ def _diff_parts(
     return removed, added
 
 
-def _group_items(parts: Iterable[Part | Parts]) -> Items:
+def _group_items(parts: Iterable[Part | Parts]) -> ItemsByFunction:
     return {group.part: group.items for group in parts if isinstance(group, Parts)}
 
 

@@ -85,12 +85,12 @@ def switch_links(links: LinkIndex) -> LinkIndex:
     return replace(links, attached={})
 
 
-def _links_of_part(part: Topology, links: LinkIndex) -> LinkIndex:
-    return replace(links, attached=wires(part, links.failed).attached)
+def _links_of_part(reduced_layout: Topology, links: LinkIndex) -> LinkIndex:
+    return replace(links, attached=wires(reduced_layout, links.failed).attached)
 
 
-def _endpoints_of_part(part: Topology, endpoints: Mapping[str, Endpoint]) -> Mapping[str, Endpoint]:
-    ends = index_nodes(part).interfaces
+def _endpoints_of_part(reduced_layout: Topology, endpoints: Mapping[str, Endpoint]) -> Mapping[str, Endpoint]:
+    ends = index_nodes(reduced_layout).interfaces
     return endpoints if len(ends) == len(endpoints) else {end: endpoints[end] for end in ends}
 
 
@@ -122,6 +122,12 @@ class ForwardingPlan:
     `bridges` lists this host's bridges in the order of the topology file. The paths cover all switches of
     the topology. However, the plan lists only selected endpoints, such as the endpoints on this host.
     `layout_parts.py` selects these endpoints.
+
+    - `ends` holds the selected endpoints by name, and `places` holds the host of each node.
+    - `meshes` gives each tunnel overlay a number, counting from 1.
+    - `host_ends` maps each uplink that is shared with the host to the end that leads to the host's IP stack.
+    - `natives` maps such an uplink to its host end and back, if the uplink has a trunk. The two ports pass
+      all untagged frames to each other.
     """
 
     def __init__(
@@ -146,7 +152,6 @@ class ForwardingPlan:
             name: HOST_END.format(name) for name, node in uplinks.items() if node.shared_with_host
         }
         trunks = [(end, host) for end, host in self.host_ends.items() if uplinks[end].trunk]
-        # An uplink with a trunk and the host's port exchange untagged frames, so each maps to the other.
         self.natives = dict(trunks) | {host: end for end, host in trunks}
         self.links = links
         self.paths = {name: paths[name].with_attached(links.attached[name]) for name in topology.networks}
@@ -189,6 +194,7 @@ def port_memberships(
             if switch in plan.site.bridges:
                 membership = end_membership(plan, end, network)
                 memberships[switch, end].append(membership)
+                # The host's own port joins the untagged network of a shared uplink.
                 if membership.vid is None and end in plan.host_ends:
                     memberships[switch, plan.host_ends[end]].append(membership)
         for bridge in plan.bridges_of(network):
@@ -206,7 +212,7 @@ def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
     """
     endpoint = plan.ends.get(end)
     if endpoint is not None:
-        return _edge_membership(plan.tags[network], None, endpoint.learned)
+        return _edge_membership(plan.tags[network], vid=None, limit=endpoint.learned)
     node = plan.topology.nodes.get(end)
     vid = node.trunk.get(network) if isinstance(node, Uplink) else None
     return _edge_membership(plan.tags[network], vid, learn_limit(plan.topology, end))

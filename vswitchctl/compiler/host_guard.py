@@ -27,19 +27,27 @@ def find_host_guard(
     if not exits and not any(names_by_acl(stored.topology) for stored in intent.values()):
         return HostGuard()
     host_ports = _local_host_port_addresses(intent, host)
-    addresses = [address for device in devices.values() for address in device.addresses]
+    device_addresses = [address for device in devices.values() for address in device.addresses]
     own_addresses = set[AnyAddress]()
-    for address in (*addresses, *host_ports):
+    for address in (*device_addresses, *host_ports):
         own_addresses.update(_local_addresses(address))
     for exit_ in exits:
         own_addresses.update(transit.host for transit in exit_.transits)
+
     tunnel_ends = (text for stored in intent.values() for text in tunnel_addresses(stored.topology).values())
     site = read_site()
     peers = {ip_interface(text).ip for text in tunnel_ends} | site.cluster
+
     private = [prefix for exit_ in exits for prefix in exit_.private]
     private += (ip_interface(address).network for address in host_ports)
-    named_ports = {named for exit_ in exits for named in exit_.port_addresses}
-    ports = {port for exit_ in exits for port in exit_.ports if port not in dict(exit_.port_addresses)}
+
+    # A port forward on the host either names one of the host's addresses, or gives only protocol and port.
+    named_ports = {port_and_address for exit_ in exits for port_and_address in exit_.port_addresses}
+    ports = set[tuple[str, str]]()
+    for exit_ in exits:
+        address_by_port = dict(exit_.port_addresses)
+        ports.update(port for port in exit_.ports if port not in address_by_port)
+
     return HostGuard(
         own=_sorted(map(ip_network, own_addresses)),
         peers=_sorted(map(ip_network, peers - own_addresses)),
@@ -53,8 +61,8 @@ def find_host_guard(
 def _local_host_port_addresses(intent: Intent, host: str) -> list[str]:
     addresses = []
     for stored in intent.values():
-        for place, address in _host_port_addresses(stored.topology):
-            if is_here(place, host, stored.home):
+        for port_host, address in _host_port_addresses(stored.topology):
+            if is_here(port_host, host, stored.home):
                 addresses.append(address)
     return addresses
 

@@ -61,6 +61,7 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
 )
 
 # The compiler inputs below describe the current state of this host.
+# Each name in quotes is a field of `Facts`, which explains it.
 OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")

@@ -39,8 +39,8 @@ class MacTable(NamedTuple):
 class _NetworkView(NamedTuple):
     """The next hops from one bridge to all interfaces of a network.
 
-    The lists are parallel: `ends` holds the interface names, and `peers` holds their next hops. For a
-    directly attached interface, both entries are equal.
+    The lists are parallel: `ends` holds the interface names, and `next_hops` holds the neighbour
+    that leads to each. For an interface on this bridge, that neighbour is the interface itself.
     """
 
     tag: int
@@ -48,7 +48,7 @@ class _NetworkView(NamedTuple):
     shared: SharedRanges
     ends: list[str]
     endpoints: list[Endpoint]
-    peers: list[str]
+    next_hops: list[str]
 
 
 @step(ITEMS, routing_plan, link_index, network_endpoints, compare=True)
@@ -81,15 +81,15 @@ def _network_view(
     shared = shared_ranges(interfaces).get(network, ())
     attached = {end: switch for end, switch in switches.items() if end in endpoints}
     # A switch without a next hop gets '', which has no port number, so its endpoints get no entries.
-    hops = {switch: next_hop.get((bridge, switch), "") for switch in set(attached.values())}
-    peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
+    hop_by_switch = {switch: next_hop.get((bridge, switch), "") for switch in set(attached.values())}
+    next_hops = [end if switch == bridge else hop_by_switch[switch] for end, switch in attached.items()]
     return _NetworkView(
         tag=tag,
-        has_local_endpoints=bridge in hops,
+        has_local_endpoints=bridge in hop_by_switch,
         shared=shared,
         ends=list(attached),
         endpoints=[endpoints[end] for end in attached],
-        peers=peers,
+        next_hops=next_hops,
     )
 
 
@@ -115,7 +115,8 @@ def mac_tables(
     parts = defaultdict[str, list[MacTable]](list)
     for (bridge, network), view in views.items():
         # Look up (bridge, neighbour) for every endpoint. `map` is faster than a loop.
-        ofports = tuple(map(numbers.get, zip(repeat(bridge), view.peers)))
+        ofports = tuple(map(numbers.get, zip(repeat(bridge), view.next_hops)))
+        # An endpoint has a direct port if it is on this bridge, or if its VM is migrating here.
         direct_ofports = tuple(map(numbers.get, zip(repeat(bridge), view.ends)))
         parts[bridge].append(
             items.get_group((bridge, network), _network_table, view, ofports, direct_ofports)
@@ -143,7 +144,7 @@ def _network_table(
     tag = view.tag
     needs_addresses = view.has_local_endpoints
     shared = view.shared
-    rows = zip(view.ends, view.endpoints, view.peers, ofports, direct_ofports, strict=True)
+    rows = zip(view.ends, view.endpoints, view.next_hops, ofports, direct_ofports, strict=True)
     tables = []
     for end, endpoint, peer, ofport, direct_ofport in rows:
         if ofport is None:
@@ -176,14 +177,18 @@ def _endpoint_table(
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()
     local_ofport = ofport if is_local else None
     known = [KnownAddress(tag, version, address, mac, local_ofport, owner) for version, address in addresses]
-    sent_on = () if is_local or direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),)
+    sent_on: tuple[SentOn, ...] = ()
+    if not is_local and direct_ofport is not None:
+        sent_on = (SentOn(tag, mac, link=ofport, ofport=direct_ofport, owner=owner),)
     return MacTable((KnownMac(tag, mac, ofport, owner),), tuple(known), sent_on)
 
 
 def _location_table(
     plan: ForwardingPlan, numbers: PortNumbers, bridge: str, location: MacLocation
 ) -> MacTable:
-    network, mac, end, switch, owner, _bridges = location
+    """Return the entries that a bridge needs to reach the MAC address of a service, such as DHCP."""
+    network, end, switch = location.network, location.end, location.switch
+    mac, owner = location.mac, location.owner
     peer = end if switch == bridge else plan.paths[network].next_hop.get((bridge, switch))
     ofport = None if peer is None else numbers.get((bridge, peer))
     if ofport is None:

@@ -58,7 +58,7 @@ def routing_layout(items: Items, layout: Topology, index: NodeIndex, links: Link
     }
     for network, members in index.members.items():
         if network in links.floating:
-            names.update(name for name, _, _ in members)
+            names.update(node_name for node_name, _, _ in members)
         elif next_hops:
             names.update(items.get(network, _possible_next_hops, members, next_hops))
     return _select_nodes(layout, names)

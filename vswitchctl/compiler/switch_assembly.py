@@ -57,6 +57,7 @@ def _build_network(
     branches = plan.branches(name, bridge)
 
     def flood_ports(without_overlay: str | None = None) -> tuple[int, ...]:
+        # A direct link has the mesh '', so the default of None leaves out no branch.
         neighbours = (branch.switch for branch in branches if branch.mesh != without_overlay)
         return numbers_towards(numbers, bridge, (*ends, *neighbours))
 

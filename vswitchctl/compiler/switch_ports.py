@@ -90,9 +90,13 @@ def _port_columns(
     vlans: Mapping[tuple[str, str], VlanHandover],
     feature_fields: Mapping[str, Mapping[str, object]],
 ) -> dict[str, list[Any]]:
-    """Return the attributes of all ports as parallel lists, with one list for each attribute."""
+    """Return the attributes of all ports as parallel lists, with one list for each attribute.
+
+    The keys are 'bridge' and the fields of `SwitchPort`, which explains them. `switch_ports` builds one port
+    from each position of the lists.
+    """
     peers = [peer for _, peer in numbers]
-    endpoints = list(map(plan.ends.get, peers))
+    endpoints = list(map(plan.ends.get, peers))  # The entry is None if the peer is not an endpoint.
     natives = plan.natives
     columns: dict[str, Iterable[Any]] = {
         "bridge": [bridge for bridge, _ in numbers],
@@ -102,7 +106,7 @@ def _port_columns(
             memberships.get((bridge, peer)) or _expected_networks(plan, peer) for bridge, peer in numbers
         ],
         "endpoint": map(bool, endpoints),
-        "interface": [endpoint and endpoint.interface for endpoint in endpoints],
+        "interface": [None if endpoint is None else endpoint.interface for endpoint in endpoints],
         "vlan": map(vlans.get, numbers),
         "native": [
             numbers.get((bridge, natives[peer])) if peer in natives else None for bridge, peer in numbers

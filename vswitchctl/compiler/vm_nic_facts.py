@@ -51,19 +51,20 @@ def vm_facts(
     locator = _NicLocator(netlink, ovs)
     libvirt_errors = "; ".join(reason for _, reason in sorted(domains.silent.items()))
     vifs = locator.remembered(libvirt_errors) if libvirt_errors else {}
-    unread = [domain for domain in domains.domains if domain.unread]
-    for domain in unread:
+    unread_domains = [domain for domain in domains.domains if domain.unread]
+    for domain in unread_domains:
         vifs |= {key: vif for key, vif in locator.remembered(domain.problem).items() if vif.vm == domain.uuid}
-    names = Counter([domain.name for domain in domains.domains])
+    name_counts = Counter([domain.name for domain in domains.domains])
     own_networks = {(network.uri, network.name) for network in domains.networks if is_ours(network.uuid)}
     # The class is both the cache key and the function, so equal facts give the same object again.
     host = items.get(_Host, _Host, domains.silent, own_networks, netlink.foreign_bridges)
     for domain in domains.domains:
         taps = [locator.tap(interface.device) for interface in domain.interfaces]
-        is_unique = names[domain.name] == 1
+        is_unique = name_counts[domain.name] == 1
         vifs |= items.get((domain.uri, domain.uuid), _domain_vifs, host, domain, is_unique, taps)
-    identifiers = frozenset(names) | {domain.uuid for domain in domains.domains}
-    problems = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
+    identifiers = frozenset(name_counts) | {domain.uuid for domain in domains.domains}
+    problems = {name: domain.problem for domain in unread_domains for name in (domain.name, domain.uuid)}
+    # While a VM cannot be read from libvirt, the TAP devices in Linux bridges are held in place.
     held = {}
     if libvirt_errors:
         held = locator.held(libvirt_errors)
@@ -225,10 +226,12 @@ class _NicLocator:
         self._netlink = netlink
         self._foreign = ovs.foreign_ports
         owned = netlink.owned
-        taps = {spec.owner: device for device, spec in owned.taps.items() if find_detour(owned, device)}
+        detoured_taps = {
+            spec.owner: device for device, spec in owned.taps.items() if find_detour(owned, device)
+        }
         # The marks of a port name its VM and NIC. They are keyed by TAP device, also behind a detour.
         self._port_marks = {
-            taps.get(spec.owner, key.name): spec.vif
+            detoured_taps.get(spec.owner, key.name): spec.vif
             for key, spec in ovs.owned.ports.items()
             if spec.vif is not None
         }
@@ -322,6 +325,7 @@ def _vif(host: _Host, domain: Domain, interface: DomainInterface, tap: _Tap | No
         explanation = BYPASS_REASONS.get(interface.type, "the NIC has no network device on this host")
         reason = f"a NIC of type '{interface.type}' bypasses the switch: {explanation}"
         return Vif(vm=domain.uuid, status="bypasses", reason=reason)
+    # The first two cases set the reason for the pending NIC that is returned at the end.
     if not domain.active:
         reason = f"VM '{domain.name}' is not running ({domain.state})"
     elif tap is None:
@@ -357,9 +361,10 @@ def _is_isolated(host: _Host, domain: Domain, interface: DomainInterface) -> boo
 
 
 def _running_vif(host: _Host, domain: Domain, interface: DomainInterface, tap: _Tap) -> Vif:
-    stale = host.silent.get(domain.uri, "")
+    stale_reason = host.silent.get(domain.uri, "")
     # The daemon has taken over a marked device that is in no Linux bridge, even if its port is deleted.
     is_taken = tap.is_marked and not tap.master
+    is_arriving = domain.migration == "in"
     return Vif(
         device=interface.device,
         vm=domain.uuid,
@@ -367,16 +372,16 @@ def _running_vif(host: _Host, domain: Domain, interface: DomainInterface, tap: _
         master=tap.master,
         linux_bridge=_original_bridge(host, interface, tap),
         ovs_bridge=tap.ovs_bridge,
-        status="stale" if stale else "in-sync",
-        reason=stale,
+        status="stale" if stale_reason else "in-sync",
+        reason=stale_reason,
         host_checksum=interface.host_checksum,
         mtu=interface.mtu or DEFAULT_MTU,
         filter=interface.filter,
         outbound=interface.outbound,
         isolated=_is_isolated(host, domain, interface),
-        ours=tap.has_port or domain.migration == "in" or is_taken,
+        ours=tap.has_port or is_arriving or is_taken,
         network=interface.source if interface.type == "network" else "",
-        unplugged=not tap.has_port and domain.migration != "in" and is_taken,
+        unplugged=is_taken and not tap.has_port and not is_arriving,
     )
 
 

@@ -154,6 +154,7 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
         conflict = find_subnet_conflict(builder.topology, end, builder.facts.devices)
         if conflict:
             builder.refuse(Section.INTERFACES.id(end), owner, f"{conflict}; {SUBNET_REMEDY}")
+            # `refuse` has added a remark to the link. Show the same remark on the interface.
             builder.remarks[Owner(owner.topology, Section.INTERFACES.id(end))] = builder.remarks[owner]
             return
     _add_link_devices(builder, link, owner)

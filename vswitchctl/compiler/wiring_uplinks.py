@@ -16,34 +16,38 @@ from vswitchctl.model.state.host_device import host_port, host_port_peer
 from vswitchctl.model.state.resources import ROOT, HostPortSpec, OvsPortSpec, Owner, VethEnd, VethSpec
 from vswitchctl.model.topology import Bridge, Link, Uplink
 
+_ETHERNET_MTU = 1500
+
 
 def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
     for end, bridge_name in link.ways:
         node = builder.topology.nodes.get(end)
-        if not isinstance(node, Uplink):
-            continue
-        bridge = builder.topology.nodes[bridge_name]
-        datapath = datapath_type(bridge, builder.facts) if isinstance(bridge, Bridge) else ""
-        members = node.interfaces
-        if datapath == "system" and not node.through_host:
-            devices = [KernelUplink(end, node, bridge_name, device) for device in node.interfaces]
-            builder.uplinks += devices
-            conflicts = _find_conflicts(builder, devices)
-            if conflicts:
-                first = next(iter(conflicts.values()))
-                builder.refuse(Section.NODES.id(end), owner, f"{first.what}; {first.remedy}")
-            members = tuple(device for device in node.interfaces if device not in conflicts)
-            if not members:
-                continue
-            if node.shared_with_host:
-                _add_host_port(builder, devices[0])
-        uplink = UplinkAttachment(end, node, bridge_name, datapath, members, owner)
-        features = load_hooks(CompileHooks).values()
-        is_attached_by_feature = any(
-            hooks.attach_uplink(builder, uplink) for hooks in features if hooks.attach_uplink
-        )
-        if not is_attached_by_feature:
-            builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
+        if isinstance(node, Uplink):
+            _attach_uplink(builder, end, node, bridge_name, owner)
+
+
+def _attach_uplink(builder: WiringBuilder, end: str, node: Uplink, bridge_name: str, owner: Owner) -> None:
+    """Attach those NICs of an uplink that may safely join the bridge."""
+    bridge = builder.topology.nodes[bridge_name]
+    datapath = datapath_type(bridge, builder.facts) if isinstance(bridge, Bridge) else ""
+    members = node.interfaces
+    if datapath == "system" and not node.through_host:
+        kernel_uplinks = [KernelUplink(end, node, bridge_name, device) for device in node.interfaces]
+        builder.uplinks += kernel_uplinks
+        conflicts = _find_conflicts(builder, kernel_uplinks)
+        if conflicts:
+            first = next(iter(conflicts.values()))
+            builder.refuse(Section.NODES.id(end), owner, f"{first.what}; {first.remedy}")
+        members = tuple(device for device in node.interfaces if device not in conflicts)
+        if not members:
+            return
+        if node.shared_with_host:
+            _add_host_port(builder, kernel_uplinks[0])
+    uplink = UplinkAttachment(end, node, bridge_name, datapath, members, owner)
+    for hooks in load_hooks(CompileHooks).values():
+        if hooks.attach_uplink and hooks.attach_uplink(builder, uplink):
+            return  # A feature has attached the uplink in its own way.
+    builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
 
 
 def _find_conflicts(builder: WiringBuilder, uplinks: list[KernelUplink]) -> dict[str, UplinkConflict]:
@@ -66,7 +70,7 @@ def _add_host_port(builder: WiringBuilder, uplink: KernelUplink) -> None:
     """
     device = uplink.device
     owner = Owner(builder.topology.name, Section.NODES.id(uplink.name))
-    mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500
+    mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else _ETHERNET_MTU
     host_side = host_port(device)
     bridge_side = host_port_peer(device)
     first, second = sorted([host_side, bridge_side])

@@ -72,8 +72,8 @@ class _Nic(NamedTuple):
 def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: VmFacts) -> Wiring:
     """Return all devices and ports of a topology, including the TAP devices of its VMs.
 
-    `settings` is the layout without its nodes and links. Do not modify the result, because it shares data
-    with the builder `fixed`.
+    `fixed` holds the wiring that does not depend on the state of the VMs. Do not modify the result, because
+    it shares data with `fixed`. `settings` is the layout without its nodes and links.
     """
     builder = _copy_builder(fixed, vms)
     # The cache returns the same object for equal inputs, which makes the comparison for each NIC fast.
@@ -86,7 +86,8 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
         fixed.tx_checksum,
         vms.admission,
     )
-    for nic in items.get(_Nic, _list_nics, fixed):
+    nics = items.get(_Nic, _list_nics, fixed)  # The class serves only as the cache key.
+    for nic in nics:
         # The direct lookup is only a shortcut. `vms.vif` also explains why a NIC is unavailable.
         vif = vms.vifs.get(nic.key) or vms.vif(nic.key)
         held = vms.held.get(nic.owner.text) if vms.held else None
@@ -193,6 +194,7 @@ def _add_tap(builder: WiringBuilder, nic: _Nic, vif: Vif, held: Vif | None) -> N
     else:
         bridge_device = nic.bridge
         lost_warning = _describe_lost_protection(builder, end, vif)
+    # Do not take over a NIC that would lose libvirt's protection. A managed NIC only gets the warning.
     if lost_warning and vif.device and not vif.ours:
         builder.refuse(Section.INTERFACES.id(end), nic.owner, lost_warning)
         return
@@ -288,10 +290,12 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         builder.vlans[bridge, end] = VlanPorts(device=nic_port, far=far_port, vid=tag_of(interface))
 
 
-def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost_warning: str) -> None:
+def _record_nic_status(
+    builder: WiringBuilder, end: str, link_owner: Owner, vif: Vif, lost_warning: str
+) -> None:
     """Record the problems of a VM's NIC, so that they appear in the status of the topology."""
     if vif.status != "in-sync":
-        builder.remarks[link] = Remark(vif.status, vif.reason)
+        builder.remarks[link_owner] = Remark(vif.status, vif.reason)
     interface = builder.topology.interface(end)
     node_name, name = split_end(end)
     node = builder.topology.nodes[node_name]
@@ -312,7 +316,8 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost_w
         return Remark("failed", f"{unprotected}; {BYPASS_REMEDY}")
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost_warning)))
-    mtu_warning = "; ".join(describe_mtu_problem(vif.mtu, network, builder.mtus[network]) or ())
+    mtu_problem = describe_mtu_problem(vif.mtu, network, builder.mtus[network])
+    mtu_warning = "; ".join(mtu_problem) if mtu_problem else ""
     protection_warning = f"{lost_warning} ({NEXT_START_WARNING})" if lost_warning else ""
     reason = join_sentences((vif.reason, mtu_warning, protection_warning))
     return Remark("in-sync", reason) if reason else None
