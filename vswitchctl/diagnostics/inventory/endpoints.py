@@ -101,6 +101,7 @@ def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
         implied = {DEFAULT_GROUP: PortGroup()} if network.libvirt else {}
         for group, policy in {**implied, **network.portgroups}.items():
             fields = declared_fields(stored, "networks", f"{name}/{group}", policy)
+            # A port group without a known line in the file points to the line of its network.
             fields["source"] = fields["source"] or stored.source(Section.NETWORKS.id(name))
             yield PortGroupView(
                 **fields,

@@ -12,6 +12,7 @@ from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.views import (
     TOPOLOGY_WIDE_STATUSES,
+    WORST_FIRST,
     State,
     Statuses,
     topology_view,
@@ -77,11 +78,12 @@ def request_remote_states(
     peer_hosts = {peer for stored in intent for peer in stored.hosts} - {host}
     if not peer_hosts:
         return RemoteStates()
-    connected = peer_hosts & known().keys()
+    known_peers = peer_hosts & known().keys()
     names = {stored.topology.name for stored in intent}
+    # Ask for a single topology by name, and otherwise for all topologies.
     query = (("topology", names.pop()),) if len(names) == 1 else ()
-    replies = peers.ask_all(PeerRequest(f"{API}/topologies:parts", query, seconds=REPLY_TIMEOUT), connected)
-    parts = {peer: _parse_reply(peer, replies[peer]) for peer in sorted(connected)}
+    replies = peers.ask_all(PeerRequest(f"{API}/topologies:parts", query, seconds=REPLY_TIMEOUT), known_peers)
+    parts = {peer: _parse_reply(peer, replies[peer]) for peer in sorted(known_peers)}
     topologies: dict[str, dict[str, State]] = {}
     entities: dict[Owner, State] = {}
     for stored in intent:
@@ -91,9 +93,10 @@ def request_remote_states(
             topologies.setdefault(name, {})[peer] = state
             for entity, entity_state in entity_states:
                 owner = Owner(name, EntityId(entity))
-                entities[owner] = (
-                    worst_state([entities[owner], entity_state]) if owner in entities else entity_state
-                )
+                if owner in entities:
+                    entities[owner] = worst_state([entities[owner], entity_state])
+                else:
+                    entities[owner] = entity_state
     return RemoteStates(topologies, entities)
 
 
@@ -121,23 +124,27 @@ def _state_on_host(
 
     `parts` is the host's reply, or an error message, or None if the host has never connected.
     """
-    state: State = Status.APPLYING, f"host {host} has not applied generation {stored.generation} yet"
+
+    def for_all_objects(status: Status, reason: str) -> tuple[State, Iterable[tuple[str, State]]]:
+        state = status, reason
+        return state, ((entity, state) for entity in entities_at(stored, host))
+
     if parts is None:
-        reason = f"the daemon of host {host} has never been seen; for details, run: vswitchctl show hosts"
-        state = Status.PENDING, reason
-    elif isinstance(parts, str):
-        state = Status.STALE, parts
-    elif stored.topology.name in parts:
-        part = parts[stored.topology.name]
-        reason = f"{host}: {part.reason}" if part.reason else ""
-        if part.status in TOPOLOGY_WIDE_STATUSES:
-            if reason:
-                state = part.status, reason
-        elif part.status is not Status.IN_SYNC or part.generation >= stored.generation:
-            reported = ((item.entity, (item.status, f"{host}: {item.reason}")) for item in part.entities)
-            return (part.status, reason), reported
-    # The host has said nothing about single objects, so they all share the state of the topology.
-    return state, ((entity, state) for entity in entities_at(stored, host))
+        never_seen = f"the daemon of host {host} has never been seen; for details, run: vswitchctl show hosts"
+        return for_all_objects(Status.PENDING, never_seen)
+    if isinstance(parts, str):
+        return for_all_objects(Status.STALE, parts)
+    not_applied = f"host {host} has not applied generation {stored.generation} yet"
+    part = parts.get(stored.topology.name)
+    if part is None or (part.status is Status.IN_SYNC and part.generation < stored.generation):
+        return for_all_objects(Status.APPLYING, not_applied)
+    reason = f"{host}: {part.reason}" if part.reason else ""
+    if part.status in TOPOLOGY_WIDE_STATUSES:
+        if reason:
+            return for_all_objects(part.status, reason)
+        return for_all_objects(Status.APPLYING, not_applied)
+    reported = ((item.entity, (item.status, f"{host}: {item.reason}")) for item in part.entities)
+    return (part.status, reason), reported
 
 
 def merged_state(states: Iterable[State]) -> State:
@@ -146,14 +153,16 @@ def merged_state(states: Iterable[State]) -> State:
     The combined reason lists the hosts that are not in sync, with the worst host first.
     """
     unsynced: list[State] = [(status, reason) for status, reason in states if status is not Status.IN_SYNC]
-    ordered = list[State]()
-    while unsynced:
-        ordered.append(worst_state(unsynced))
-        unsynced.remove(ordered[-1])
-    if not ordered:
+    if not unsynced:
         return Status.IN_SYNC, ""
-    reasons = [reason for _, reason in ordered if reason]
+    reasons = [reason for _, reason in sorted(unsynced, key=_rank) if reason]
     if len(reasons) > MAX_REASONS:
-        reasons[MAX_REASONS:] = [counted(len(reasons) - MAX_REASONS, "more host")]
-    worst_status, _ = ordered[0]
+        omitted = len(reasons) - MAX_REASONS
+        reasons = [*reasons[:MAX_REASONS], counted(omitted, "more host")]
+    worst_status, _ = worst_state(unsynced)
     return worst_status, "; ".join(reasons)
+
+
+def _rank(state: State) -> int:
+    status, _ = state
+    return WORST_FIRST.index(status)

@@ -59,9 +59,11 @@ class Macs:
             raise UserError(
                 f"'{query.mac}' is not a MAC address", "write a MAC address such as 02:00:00:00:00:01"
             )
-        for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
-            if text is not None:
-                find(text)
+        # These lookups are made only because they raise an error for an unknown name.
+        if query.tenant is not None:
+            names.tenant(query.tenant)
+        if query.network is not None:
+            names.network(query.network)
         topologies = names.intent.values() if query.topology is None else (names.topology(query.topology),)
         self._stored = tuple(topologies)
         self._linux_bridges = {
@@ -71,7 +73,7 @@ class Macs:
             if type(node) is LinuxBridge
         }
         if query.bridge is not None and query.bridge not in self._linux_bridges:
-            names.bridge(query.bridge)
+            names.bridge(query.bridge)  # This raises an error if the bridge is unknown.
 
     @cached_property
     def _ofports_by_endpoint(self) -> Mapping[tuple[str, str], int]:
@@ -119,10 +121,11 @@ class Macs:
         topology = stored.topology
         bridge = links.attached.get(interface.network, {}).get(end, "")
         number = self._ofports_by_endpoint.get((bridge, end))
+        device = "" if number is None else self._devices.get((bridge, number), "")
         return MacView(
             topology=topology.name, tenant=topology.networks[interface.network].tenant,
             network=interface.network, mac=topology.endpoint_mac(end), kind="declared", bridge=bridge,
-            port=end, device=self._devices.get((bridge, number or 0), ""), ofport=number,
+            port=end, device=device, ofport=number,
             entity=Section.INTERFACES.id(end), ip=_addresses(stored, end, interface, leases),
             source=stored.sources.get(Section.INTERFACES.id(end)),
         )  # fmt: skip
@@ -132,6 +135,7 @@ class Macs:
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
+        # Skip a tag while the bridge still has the state of the network that held the tag before.
         tags = {
             tag: network
             for tag, network in networks_by_tag(stored).items()
@@ -149,22 +153,20 @@ class Macs:
         if table_id(flow.key) not in TABLES:
             return None
         decoded = describe(Flow(flow.key, flow.value))
-        match = {}
-        for part in decoded.match_text.split(","):
-            field, _, value = part.partition("=")
-            match[field] = value
+        match = _parse_match(decoded.match_text)
         port = _PORT.search(decoded.actions_text)
         refused = table_id(flow.key) == REFUSED_MACS.id
         mac = match.get("dl_src" if refused else "dl_dst", "")
-        network = tags.get(_parse_match_value(match.get(NETWORK.field.name, "")))
+        tag = _parse_match_value(match.get(NETWORK.field.name, ""))
+        network = None if tag is None else tags.get(tag)
         if port is None or network is None or not _MAC.fullmatch(mac):
             return None
         ofport = int(port[1], 16)
         neighbour = self._names.port_peers.get((bridge, ofport), "")
         if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
             # Skip an endpoint's own MAC address, because it is already listed as a declared address.
-            # After a VM migrates, the switch may learn its MAC address although the topology lists it.
-            # When port security drops a frame, it records the source MAC even if that MAC is valid.
+            # A flow can record that address in two cases: the switch has learned it after the VM migrated,
+            # or port security has dropped a frame whose source MAC address was valid.
             return None
         owner = self._names.port_owners.get((bridge, ofport))
         entity = "" if owner is None else owner.entity
@@ -191,13 +193,22 @@ def _matches_name(text: str | None, topology: str, name: str) -> bool:
     return text is None or text in (name, f"{topology}/{name}")
 
 
-def _parse_match_value(text: str) -> int:
-    """Parse a match value such as '0x2/0xffff' or '2'. Return -1 if the text is not a number."""
+def _parse_match(text: str) -> dict[str, str]:
+    """Split the comma-separated match of a flow into the value of each field."""
+    match = {}
+    for part in text.split(","):
+        field, _, value = part.partition("=")
+        match[field] = value
+    return match
+
+
+def _parse_match_value(text: str) -> int | None:
+    """Parse a match value such as '0x2/0xffff' or '2'. Return None if the text is not a number."""
     value = text.partition("/")[0]
     try:
         return int(value, 0)
     except ValueError:
-        return -1
+        return None
 
 
 def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -> tuple[str, ...]:

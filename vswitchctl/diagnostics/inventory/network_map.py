@@ -56,7 +56,10 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
         status, reason = _worst_status(
             states, (Section.NODES.id(name), *(Section.INTERFACES.id(end) for end in ends))
         )
-        entity = states.get(Section.NODES.id(name))
+        node_status = states.get(Section.NODES.id(name))
+        node_host = ""
+        if name in host_by_node:
+            node_host = host_by_node[name] or host
         addresses: list[str] = []
         acls: list[str] = []
         for interface in interfaces.values():
@@ -66,7 +69,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             topology=topology.name,
             name=name,
             kind=node.kind,
-            host=(host_by_node[name] or host) if name in host_by_node else "",
+            host=node_host,
             tenant=getattr(node, "tenant", ""),
             networks=tuple(dict.fromkeys(networks)),
             addresses=tuple(addresses),
@@ -86,7 +89,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             vlans=tuple(sorted(node.trunk.values())) if isinstance(node, Uplink) else (),
             status=status,
             reason=reason,
-            source=entity.source if entity is not None else None,
+            source=node_status.source if node_status is not None else None,
         )
 
 

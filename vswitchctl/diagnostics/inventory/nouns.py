@@ -70,14 +70,14 @@ def generation_views(
     `current` is the version in use, or 0 for a deleted topology. `waiting` lists the changes that will be
     rolled back unless the user confirms them.
     """
-    pending = None
+    unconfirmed_current = None
     for change in waiting:
         if change.topology == topology and change.generation == current:
-            pending = change
+            unconfirmed_current = change
             break
     for entry in generations:
         is_current = entry.number == current
-        unconfirmed = pending if is_current else None
+        unconfirmed = unconfirmed_current if is_current else None
         yield GenerationView(
             topology=topology,
             generation=entry.number,

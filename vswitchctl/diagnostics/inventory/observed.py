@@ -42,7 +42,7 @@ class ObservedService(DeclaredService):
         loop: LoopHandle,
         here: Database,
         peers: Peers | None = None,
-        problems: Callable[[], tuple[str, ...]] = tuple,
+        problems: Callable[[], tuple[str, ...]] = lambda: (),
     ) -> None:
         """Create the service that reports the state of this host.
 
@@ -169,7 +169,7 @@ class ObservedService(DeclaredService):
                     bridge=key.bridge,
                     name=key.name,
                     ofport=ofports.get(key),
-                    type="bond" if port.bond is not None else port.type or "system",
+                    type="bond" if port.bond is not None else (port.type or "system"),
                     members=bonds[key].text if key in bonds else "",
                     towards=last_pass.desired.towards.get(key, ""),
                     topology=port.owner.topology,

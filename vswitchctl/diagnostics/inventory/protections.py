@@ -127,9 +127,9 @@ def _uplink_views(
 ) -> Iterator[ProtectionView]:
     """Report the uplinks through which frames can reach the host's IP stack."""
     on_shared_lan: set[str] = set()
-    for topology, *ends in desired.lan_uplinks.values():
+    for topology, one_end, other_end in desired.lan_uplinks.values():
         if topology == local.name:
-            on_shared_lan.update(ends)
+            on_shared_lan.update((one_end, other_end))
     for name, bridge in _linked_pairs(local):
         uplink = local.nodes.get(name)
         spec = desired.ovs.bridges.get(bridge)
@@ -137,17 +137,16 @@ def _uplink_views(
             continue
         for device in uplink.interfaces:
             peers = devices[device].peers if device in devices else ()
+            has_unfiltered_network = uplink.network is not None and device not in filtered
             remedy = ""
             if peers:
                 reason = (
                     f"uplink '{name}' is connected by a veth pair to device '{min(peers)}' in the host's "
                     "network namespace"
                 )
-            elif uplink.network is None or device in filtered:
-                continue
-            elif uplink.shared_with_host:
+            elif has_unfiltered_network and uplink.shared_with_host:
                 reason = f"uplink '{name}' connects the host's IP stack to network '{uplink.network}'"
-            elif spec.datapath_type == "netdev":
+            elif has_unfiltered_network and spec.datapath_type == "netdev":
                 reason = (
                     f"uplink '{name}' uses the userspace datapath. Frames that arrive on device '{device}' "
                     f"for network '{uplink.network}' therefore also reach the host's IP stack"
@@ -183,9 +182,11 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
     for end, bridge in _linked_pairs(local):
         name, mac = split_end(end)
         vm = local.nodes.get(name)
-        target = local.nodes.get(bridge)
-        nic = nics.get((vm.domain, mac)) if isinstance(vm, Vm) else None
-        if nic is None or not (isinstance(target, Bridge) or bridge in own_bridges):
+        if not isinstance(vm, Vm):
+            continue
+        nic = nics.get((vm.domain, mac))
+        is_managed_bridge = isinstance(local.nodes.get(bridge), Bridge) or bridge in own_bridges
+        if nic is None or not is_managed_bridge:
             continue
         exposure = _describe_initial_attachment(nic, own_bridges, own_networks)
         if exposure:

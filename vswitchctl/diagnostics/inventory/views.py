@@ -81,8 +81,11 @@ class Statuses:
     def _local_state(self, owner: Owner) -> State:
         outcome = self._last_pass.outcomes.get(owner.topology)
         fault = None if outcome is None else outcome.failures.get(whole_topology(owner.topology))
-        if self._last_pass.stale or fault:
-            return Status.STALE, self._last_pass.stale or f"the topology {fault}"
+        stale_reason = self._last_pass.stale
+        if fault and not stale_reason:
+            stale_reason = f"the topology {fault}"
+        if stale_reason:
+            return Status.STALE, stale_reason
         if outcome is None:
             return Status.APPLYING, "not reconciled yet"
         if owner in outcome.failures:
@@ -153,7 +156,8 @@ def _topology_status(stored: Stored, outcome: Outcome | None, stale: str) -> tup
 def _summarise_reasons(reasons: Mapping[Owner, str]) -> str:
     """Quote one reason, preferably one about the whole topology, and count the others."""
     of_whole_topology = [(owner, text) for owner, text in reasons.items() if owner.entity == "topology"]
-    owner, reason = min(of_whole_topology or reasons.items())
+    candidates = of_whole_topology or list(reasons.items())
+    owner, reason = min(candidates)
     suffix = f" (and {len(reasons) - 1} more)" if len(reasons) > 1 else ""
     return f"{owner.entity}: {reason}{suffix}"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -148,26 +148,28 @@ def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Port
             end = names.port_peers.get((key.bridge, number), "")
             tenant = tenants.ends.get((spec.owner.topology, end), "")
             is_vlan = spec.type == "patch" and end in names.vlans
-            summed = not is_vlan or (spec.owner.topology, carrier_of(end)) not in tenants.ends
-            yield PortTraffic(key.bridge, key.name, spec.owner, tenant, port_counts, summed)
+            is_counted_by_parent = is_vlan and (spec.owner.topology, carrier_of(end)) in tenants.ends
+            yield PortTraffic(
+                key.bridge, key.name, spec.owner, tenant, port_counts, summed=not is_counted_by_parent
+            )
 
 
 def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleTraffic]:
     """Yield the counters of every ACL rule, summed over all bridges."""
-    sums: dict[int, tuple[int, int]] = {}
+    packets_by_cookie: Counter[int] = Counter()
+    octets_by_cookie: Counter[int] = Counter()
     for bridge_counts in counts.values():
-        for number, (packets, octets) in bridge_counts.rules.items():
-            total_packets, total_octets = sums.get(number, (0, 0))
-            sums[number] = total_packets + packets, total_octets + octets
+        for cookie, (packets, octets) in bridge_counts.rules.items():
+            packets_by_cookie[cookie] += packets
+            octets_by_cookie[cookie] += octets
     for name, stored in sorted(intent.items()):
         rules = list(rules_of(stored.topology, stored.places))
-        denied = {
-            last: sums.get(rule_cookie, (0, 0))[0]
-            for last, rule_cookie in default_deny_cookies(rules).items()
+        denied_after_rule = {
+            last_rule_cookie: packets_by_cookie[deny_cookie]
+            for last_rule_cookie, deny_cookie in default_deny_cookies(rules).items()
         }
         for acl, number, rule, rule_cookie in rules:
             tenant = tenants.acls.get((name, acl), "")
-            packets, octets = sums.get(rule_cookie, (0, 0))
             yield RuleTraffic(
                 topology=name,
                 acl=acl,
@@ -175,9 +177,9 @@ def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleTr
                 direction=rule.direction,
                 action=rule.action,
                 tenant=tenant,
-                packets=packets,
-                octets=octets,
-                unmatched=denied.get(rule_cookie, 0),
+                packets=packets_by_cookie[rule_cookie],
+                octets=octets_by_cookie[rule_cookie],
+                unmatched=denied_after_rule.get(rule_cookie, 0),
             )
 
 
@@ -226,11 +228,14 @@ def _rate(count: int, seconds: float) -> float:
 def _sum_rules(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
     return {
         f"{rule.topology}/{rule.acl} {rule.number}": _Sum(
-            rule.topology, rule.tenant, Section.ACLS.id(rule.acl),
-            PortCounts(rx_packets=rule.packets, rx_bytes=rule.octets), rule.packets if rule.denies else 0,
+            topology=rule.topology,
+            tenant=rule.tenant,
+            entity=Section.ACLS.id(rule.acl),
+            counts=PortCounts(rx_packets=rule.packets, rx_bytes=rule.octets),
+            denied=rule.packets if rule.denies else 0,
         )
         for rule in by_rule(names.intent, tenants, counts)
-    }  # fmt: skip
+    }
 
 
 def _sum_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
@@ -249,6 +254,7 @@ def _sum_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) ->
 
 
 def _group(by: TopBy, counted: PortTraffic, names: HostNames) -> tuple[str, _Sum]:
+    """Return the name of the row to which a port adds, or '' if there is none, and the row's empty sum."""
     topology = counted.owner.topology
     if by == "tenant":
         name = f"{topology}/{counted.tenant}" if counted.tenant and counted.summed else ""

@@ -72,7 +72,7 @@ def _summarize_large_groups(
                 f"{counts[group]} events of this kind occurred at once, and the first event was: "
                 f"{event.message}"
             )
-            yield NewEvent(event.kind, message, event.topology, "", {"count": counts[group]})
+            yield NewEvent(event.kind, message, event.topology, fields={"count": counts[group]})
 
 
 def _host_session_events(before: Pass, after: Pass) -> Iterator[NewEvent]:
@@ -268,7 +268,9 @@ def _topology_events(previous: Mapping[str, Outcome], after: Pass) -> Iterator[N
             message = (
                 f"generation {outcome.generation} of topology {name} was applied and verified on this host"
             )
-            yield NewEvent(EventKind.TOPOLOGY_APPLIED, message, name, "", {"generation": outcome.generation})
+            yield NewEvent(
+                EventKind.TOPOLOGY_APPLIED, message, name, fields={"generation": outcome.generation}
+            )
 
 
 def _is_same_outcome(old: Outcome, current: Outcome) -> bool:

@@ -52,6 +52,7 @@ class FaultEvents(Worker, Watcher):
         except RetryableError as error:  # Other code records the event for an unreachable switch.
             LOG.debug("cannot check the switches for faults: %s", error)
             return POLL_INTERVAL
+        # A new suspect is probed first. Faults are recorded only by a run that finds no new suspect.
         unprobed = [detection for detection in detections if detection.suspects - self._probed]
         if unprobed:
             for detection in unprobed:

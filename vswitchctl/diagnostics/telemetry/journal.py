@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 import threading
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -101,7 +101,8 @@ class _Ring(Sequence[EventView]):
 class _FairRing(_Ring):
     """A ring buffer that tenants share fairly.
 
-    If the buffer is full, the tenant with the most events loses its oldest event.
+    If the buffer is full, the tenant with the most events loses its oldest event. That event can be
+    anywhere in the buffer, so the list is kept in order and does not wrap around.
     """
 
     def __init__(self, size: int) -> None:
@@ -112,7 +113,7 @@ class _FairRing(_Ring):
         self._events.append(event)
         discarded = self._numbers.put(share, event.number)
         if discarded is not None:
-            discarded_index = bisect_right(self._events, discarded, key=_event_number) - 1
+            discarded_index = bisect_left(self._events, discarded, key=_event_number)
             del self._events[discarded_index]
             self.last_discarded = max(self.last_discarded, discarded)
 
@@ -216,17 +217,17 @@ class Journal:
             if number > self._last:
                 number = 0
                 reported = 0
-            discarded = max((ring.last_discarded for ring in self._rings_for(event_filter)), default=0)
-            missed = self._count_discarded(number, discarded) - reported
+            last_discarded = max((ring.last_discarded for ring in self._rings_for(event_filter)), default=0)
+            missed = self._count_discarded(number, last_discarded) - reported
             self._lost += missed
             matching = (event for event in self._events_after(number) if event_filter.fits(event))
             events = tuple(islice(matching, limit))
             has_more = next(matching, None) is not None
-            last = events[-1].number if has_more and events else self._last
-            reported = self._count_discarded(last, discarded)
+            batch_end = events[-1].number if has_more and events else self._last
+            lost_after_batch = self._count_discarded(batch_end, last_discarded)
         if missed:
-            events = (_loss_event(missed, discarded), *events)
-        return EventBatch(events, last, reported, has_more)
+            events = (_loss_event(missed, last_discarded), *events)
+        return EventBatch(events, last=batch_end, reported_lost=lost_after_batch, more=has_more)
 
     def latest(
         self, count: int, event_filter: EventFilter = ALL, since: datetime | None = None
@@ -245,9 +246,8 @@ class Journal:
         acl_subject = EventKind.ACL_LOG.subject
         if event_filter.concerns(acl_subject):
             yield self._acl_lines
-        if not event_filter.kinds or any(
-            kind.partition(".")[0] != acl_subject for kind in event_filter.kinds
-        ):
+        subjects = (kind.partition(".")[0] for kind in event_filter.kinds)
+        if not event_filter.kinds or any(subject != acl_subject for subject in subjects):
             yield self._general_events
 
     def _count_discarded(self, start: int, end: int) -> int:

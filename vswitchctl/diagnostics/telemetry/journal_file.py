@@ -41,8 +41,9 @@ class JournalFile(Worker):
 
     def __init__(self, directory: Path, max_bytes: int = MAX_FILE_BYTES) -> None:
         super().__init__("save the events", self._save_new_events, SAVE_INTERVAL)
-        self._previous_file = directory / EVENT_FILES[0]
-        self._current_file = directory / EVENT_FILES[1]
+        previous_name, current_name = EVENT_FILES
+        self._previous_file = directory / previous_name
+        self._current_file = directory / current_name
         self._max_bytes = max_bytes
         self._has_failed = False
         self.journal = Journal()
@@ -69,7 +70,8 @@ class JournalFile(Worker):
                 event = EventView.model_validate_json(line)
                 # A write that failed halfway is repeated from its beginning, which duplicates events.
                 is_new = event.number > (events[-1].number if events else 0)
-                if event.time.tzinfo and is_new:
+                has_time_zone = event.time.tzinfo is not None
+                if has_time_zone and is_new:
                     events.append(event)
         self.journal.restore(events[-MAX_EVENTS:], last_number_by_run)
 

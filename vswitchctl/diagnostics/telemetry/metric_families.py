@@ -117,6 +117,7 @@ PORTS = (
     ),
 )
 """The port metrics must be in the same order as the fields of `PortCounts`."""
+
 BRIDGE_FLOWS = Family(
     "vswitchctl_bridge_flows",
     "gauge",

@@ -56,10 +56,15 @@ class Recorder(Watcher):
         was_up = key not in self._down
         if spec is None or up == was_up:
             return
-        self._down ^= {key}  # Add the port if it went down, and remove it if it came up.
+        if up:
+            self._down.discard(key)
+        else:
+            self._down.add(key)
         kind = EventKind.PORT_UP if up else EventKind.PORT_DOWN
         message = f"port {port} of bridge {bridge} is up" if up else f"port {port} of bridge {bridge} is down"
-        self.journal.record(NewEvent(kind, message, *spec.owner, {"bridge": bridge, "port": port}))
+        self.journal.record(
+            NewEvent(kind, message, spec.owner.topology, spec.owner.entity, {"bridge": bridge, "port": port})
+        )
 
     def _bridge_owner(self, name: str) -> tuple[str, str]:
         ovs = self._last.ovs
@@ -69,7 +74,13 @@ class Recorder(Watcher):
 
 
 def _port_of(ovs: ObservedOvs, device: PortKey) -> OvsPortSpec | None:
-    """Return the managed Open vSwitch port of a device. For a bond member, return the bond."""
-    bonds = (key for key in ovs.bonds if key.bridge == device.bridge)
-    candidates = (ovs.owned.ports.get(key) for key in (device, *bonds))
-    return next((port for port in candidates if port is not None), None)
+    """Return the managed Open vSwitch port of a device.
+
+    A bond member has no port of its own, so the first managed bond of the bridge stands in for such a device.
+    """
+    if device in ovs.owned.ports:
+        return ovs.owned.ports[device]
+    for bond in ovs.bonds:
+        if bond.bridge == device.bridge and bond in ovs.owned.ports:
+            return ovs.owned.ports[bond]
+    return None

@@ -64,6 +64,7 @@ def resolve_destination(
         )
     remote_host = hosts.host_of(source.bridge)
     response_code = ""
+    # Unless an IP version was requested, try each version in which the source has an address.
     families = [version] if version else [family for family in (4, 6) if source.addresses(family)]
     for family in families:
         request = LookupRequest(

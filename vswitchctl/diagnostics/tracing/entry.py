@@ -32,7 +32,7 @@ class Sender:
     - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
     - `arrival_network` names the network in which the packet arrives, if known.
 
-    The last two fields are empty if the source is a VM or a namespace.
+    `entity` and `inside` are empty if the source is a VM or a namespace.
     """
 
     stored: Stored
@@ -54,7 +54,8 @@ class Sender:
 
     @property
     def owner(self) -> Owner:
-        return Owner(self.topology.name, EntityId(self.entity) or Section.INTERFACES.id(self.end))
+        entity = Section.INTERFACES.id(self.end) if self.is_end else EntityId(self.entity)
+        return Owner(self.topology.name, entity)
 
     @property
     def mac(self) -> str:
@@ -66,14 +67,20 @@ class Sender:
         This is normally the interface's own MAC address. Port security may require a different MAC address,
         for example for a VRRP virtual IP.
         """
-        interface = self.topology.interface(self.end) if self.is_endpoint else None
-        if interface is None or not address or address in self.addresses(ip_address(address).version):
+        interface = self.topology.interface(self.end) if self.is_end else None
+        if interface is None or not address:
             return self.mac
-        allowed = [
-            pair for pair in interface.allowed if pair.ip and ip_address(address) in ip_network(pair.ip)
+        parsed = ip_address(address)
+        if address in self.addresses(parsed.version):
+            return self.mac
+        allowed_macs = [
+            allowed.mac or self.mac
+            for allowed in interface.allowed
+            if allowed.ip and parsed in ip_network(allowed.ip)
         ]
-        macs = [pair.mac or self.mac for pair in allowed]
-        return self.mac if not macs or self.mac in macs else macs[0]
+        if allowed_macs and self.mac not in allowed_macs:
+            return allowed_macs[0]
+        return self.mac
 
     @property
     def network(self) -> str:
@@ -119,8 +126,8 @@ def find_sender(names: HostNames, text: str) -> Sender:
     Raise NotFound if the endpoint does not exist. Raise UserError if the name is ambiguous or the endpoint is
     not connected.
     """
-    stored, name = _resolve_topologies(names, text)
-    matches = list(_match_endpoints(stored, name))
+    searched, name = _resolve_topologies(names, text)
+    matches = list(_match_endpoints(searched, name))
     if not matches:
         raise _unknown_endpoint_error(names.intent, text, name)
     return _find_endpoint_sender(names, *_require_single_match(text, matches))
@@ -141,14 +148,14 @@ def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
 
     The `bridge` and `port` fields of the result are empty.
     """
-    stored, name = _resolve_topologies(names, text)
-    matches = list(_match_endpoints(stored, name))
+    searched, name = _resolve_topologies(names, text)
+    matches = list(_match_endpoints(searched, name))
     if not matches:
         return None
-    topology, end = _require_single_match(text, matches)
+    stored, end = _require_single_match(text, matches)
     node = split_end(end).node
-    is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
-    return Sender(topology, end, bridge="", port=0) if is_elsewhere else None
+    is_elsewhere = node in placement(stored.topology) and node not in names.here[stored.topology.name]
+    return Sender(stored, end, bridge="", port=0) if is_elsewhere else None
 
 
 def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
@@ -158,15 +165,15 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
     Open vSwitch bridge, `port` must give the ingress port by number or name. Raise NotFound or UserError
     unless exactly one port matches.
     """
-    stored, name = _resolve_topologies(names, text)
+    searched, name = _resolve_topologies(names, text)
     if port:
         return _find_sender_by_port(names, name, port)
-    ends = list(_match_endpoints(stored, name))
+    ends = list(_match_endpoints(searched, name))
     if ends:
         return _find_endpoint_sender(names, *_require_single_match(text, ends))
     nodes = [
         (candidate, name)
-        for candidate in stored
+        for candidate in searched
         if isinstance(candidate.topology.nodes.get(name), Uplink | LinuxBridge)
     ]
     if nodes:
@@ -255,10 +262,10 @@ def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]
     return list(names.intent.values()), name
 
 
-def _match_endpoints(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
+def _match_endpoints(searched: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
     return (
         (candidate, end)
-        for candidate in stored
+        for candidate in searched
         for end in candidate.topology.endpoints()
         if name in (end, split_end(end).node)
     )
@@ -306,14 +313,14 @@ class _Ingress(NamedTuple):
 
 
 def _find_endpoint_sender(names: HostNames, stored: Stored, end: str) -> Sender:
-    via, bridge, owner = _find_ingress_bridge(stored, end)
+    via, bridge, link = _find_ingress_bridge(stored, end)
     key = next(
-        (key for key, spec in names.ports.items() if spec.owner == owner and key.bridge == bridge), None
+        (key for key, spec in names.ports.items() if spec.owner == link and key.bridge == bridge), None
     )
     if key is None or key not in names.ofports:
         raise UserError(
             f"endpoint '{end}' is not currently connected to a bridge",
-            f"to find the cause, run: vswitchctl show topology {owner.topology}",
+            f"to find the cause, run: vswitchctl show topology {link.topology}",
         )
     return Sender(stored, end, bridge, names.ofports[key], via)
 

@@ -23,7 +23,7 @@ from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 
 TraceInward = Callable[[str, str, str], TraceView]
-"""Traces the packet from an uplink, with the given source and destination addresses."""
+"""Traces the packet from an uplink. The arguments are the uplink, the source IP and the destination IP."""
 
 
 def with_forwarded_destination(
@@ -36,7 +36,8 @@ def with_forwarded_destination(
     protocol, port = protocol_and_port(request, headers)
     for exit_ in exits_on(source.stored, host):
         if exit_.uplink == source.end and _forwards(exit_, ip_address(address), protocol, port):
-            return request.model_copy(update={"to": str(exit_.transits[0].router)})
+            ipv4_transit = exit_.transits[0]
+            return request.model_copy(update={"to": str(ipv4_transit.router)})
     return request
 
 
@@ -48,21 +49,25 @@ def follow_through_host(
     host: str,
     trace_inward: TraceInward,
 ) -> TraceView:
-    """Add what the host does with a packet that has left a router. `arrived` has its headers at each end."""
+    """Add what the host does with a packet that has left a router. `arrived` has its headers at each end.
+
+    An exit connects a router to its host. The packet reaches the host through the exit `way_out`, and may
+    return to a router through the exit `way_in`.
+    """
     way_out = next((exit_ for exit_ in find_exits(source.topology) if exit_.uplink in arrived), None)
     if not view.delivered:
         return view
     connection = Packet(arrived[way_out.uplink]).connection if way_out else None
     if way_out is None or way_out.uplink == source.end or connection is None:
         return _beyond_uplinks(view, arrived, source)
-    protocol_number, sender, destination, _, port = connection
-    address = ip_address(destination)
-    protocol = PROTOCOL_NAMES.get(int(protocol_number), "")
+    sender = connection.source
+    address = ip_address(connection.destination)
+    protocol = PROTOCOL_NAMES.get(int(connection.protocol), "")
     is_here = way_out in exits_on(source.stored, host)
     exit_host = host if is_here else (way_out.host or source.stored.home)
     # The host sends the packet back in if one of its exits has a port forward or a public prefix for it.
     for topology_name, way_in in _list_exits(intent, exit_host):
-        is_forwarded = is_here and _forwards(way_in, address, protocol, int(port))
+        is_forwarded = is_here and _forwards(way_in, address, protocol, int(connection.destination_port))
         if not is_forwarded and not _is_public(way_in, address):
             continue
         if topology_name != source.topology.name:
@@ -71,7 +76,7 @@ def follow_through_host(
         # The host masquerades a private source. A port forward translates both addresses.
         is_masqueraded = is_forwarded or not _is_public(way_out, ip_address(sender))
         inward_sender = str(transit.host) if is_masqueraded else sender
-        inward_destination = str(transit.router) if is_forwarded else destination
+        inward_destination = str(transit.router) if is_forwarded else connection.destination
         return _joined(view, trace_inward(way_in.uplink, inward_sender, inward_destination), way_in.router)
     reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
     if reason:
@@ -109,6 +114,7 @@ def _can_return(topology: Topology, address: str, uplink: str) -> bool:
     networks = []
     for name, router in topology.routers.items():
         if router.outside and any(parsed in prefix for prefix in routed_ipv6_prefixes(topology, router)):
+            # A routed IPv6 prefix is reachable unless the uplink belongs to a network behind the router.
             return all(uplink not in uplinks_of(topology, inside) for inside in router.networks)
         if router.outside and outer_owner(topology, address) == name:
             networks.append(router.outside)

@@ -147,7 +147,7 @@ class Hosts:
         """Ask the hosts of these endpoints or nodes for their health, concurrently."""
         if not all(named_nodes(self.names.intent, text) for text in texts):
             self._load_all_topologies()
-        nodes = [node for text in texts for node in named_nodes(self.names.intent, text)]
+        nodes = [match for text in texts for match in named_nodes(self.names.intent, text)]
         self.faults.read_all(filter(None, (self._daemon_host(stored, node) for stored, node in nodes)))
 
     def _daemon_host(self, stored: Stored, node: str) -> str:
@@ -212,7 +212,9 @@ class Hosts:
                 f"cannot follow the packet to host '{host}': this daemon does not know any other hosts"
             )
         headers = {"content-type": "application/json"} if body else {}
-        question = PeerRequest(f"{API}{path}", (), "POST" if body else "GET", headers, body)
+        question = PeerRequest(
+            f"{API}{path}", method="POST" if body else "GET", headers=headers, content=body
+        )
         return [view.model_validate_json(line) for line in self._peers.ask(host, question).lines()]
 
 

@@ -15,7 +15,6 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -110,7 +109,9 @@ class LiveService:
         names = self._flows.names()
         selection = LiveFilter(names, LiveQuery())
         # Compared with an empty dump, all packets in the cache count as new.
-        empty_dump = PreviousDump(self._ports(), {spec.datapath_type: {} for spec in names.bridges.values()})
+        empty_dump = PreviousDump(self._ports())
+        for spec in names.bridges.values():
+            empty_dump.counts[spec.datapath_type] = {}
         dropping_flows = self._read(names, selection, empty_dump)
         return self._explain_drops(names, selection, empty_dump, dropping_flows)
 
@@ -128,6 +129,7 @@ class LiveService:
             drops, left_out = self._explain_drops(names, selection, previous_dump, dropping_flows)
             drops = drops[:remaining]
             if drops:
+                # The first drop of a poll carries the number of flows that were not traced.
                 drops[0] = drops[0].model_copy(update={"left_out": left_out})
             yield tuple(drops)
             if remaining is not None:
@@ -272,7 +274,7 @@ def _interface_of_zone(names: HostNames, bridge: str, zone: int) -> str:
     guarded = names.guarded(bridge, zone)
     if not guarded:
         return ""
-    owner = guarded[0]
+    owner, _ = guarded
     return Section.INTERFACES.name_of(owner.entity)
 
 
@@ -313,10 +315,11 @@ def headers_of_drop(dropping: DroppingFlow, traced: Traced) -> Headers:
         return fields
     skipped = wildcarded(dropping.flow.key)
     masks = partly_masked(dropping.flow.key)
+    non_contiguous = {name for name, mask in masks.items() if mask == ""}
     return {
         name: f"{text}/{masks[name]}" if name in masks else text
         for name, text in fields.items()
-        if name not in skipped and masks.get(name) != ""
+        if name not in skipped and name not in non_contiguous
     }
 
 
@@ -328,21 +331,31 @@ def _build_walk(names: HostNames, traced: Traced, dropping: DroppingFlow, sender
     """
     zone = _parse_zone(traced.final) or dropping.flow.zone
     steps = list(traced.steps)
-    ingress_bridge = traced.steps[0].bridge
-    zone_owner = names.guarded(sender.bridge, zone) if dropping.flow.resumed else None
-    if zone_owner is not None:
-        end = split_entity(zone_owner[0].entity).name
-        with suppress(NotFound, UserError):  # Keep the bridge name if the endpoint is disconnected.
-            bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
-            for number, step in enumerate(traced.steps):
-                if step.bridge != ingress_bridge:
-                    break
-                steps[number] = step._replace(bridge=bridge)
+    zone_bridge = _bridge_of_zone(names, sender, zone) if dropping.flow.resumed else None
+    if zone_bridge is not None:
+        ingress_bridge = traced.steps[0].bridge
+        for number, step in enumerate(traced.steps):
+            if step.bridge != ingress_bridge:
+                break
+            steps[number] = step._replace(bridge=zone_bridge)
     last = len(steps) - 1
     mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
     # The path has no branches, so the parent of each step is the step before it.
     parents = list(range(-1, last))
     return Walk(steps, parents, ends=[last], zone=zone, mirror_ports=mirror_ports)
+
+
+def _bridge_of_zone(names: HostNames, sender: Sender, zone: int) -> str | None:
+    """Return the bridge of the endpoint that uses a conntrack zone, or None if no connected endpoint does."""
+    guarded = names.guarded(sender.bridge, zone)
+    if guarded is None:
+        return None
+    owner, _ = guarded
+    end = split_entity(owner.entity).name
+    try:
+        return find_sender(names, f"{sender.topology.name}/{end}").bridge
+    except (NotFound, UserError):
+        return None
 
 
 def _parse_zone(flow: str) -> int:
@@ -356,7 +369,7 @@ class DroppingFlow:
     """A datapath flow that has dropped packets since the previous poll.
 
     `packets` counts the new drops, and `seconds` is the length of the poll interval. `total` counts the drops
-    since the live trace started.
+    since the live trace started. `kind` is the datapath type, such as 'netdev'.
     """
 
     kind: str
@@ -424,6 +437,8 @@ class PreviousDump:
         key = dropping.kind, dropping.flow.port
         if key not in self.ports:
             self.ports = ports()
-        bridge, device, number = self.ports.get(key, ("", "", 0))
+        if key not in self.ports:
+            return None
+        bridge, device, number = self.ports[key]
         is_current = names.ofports.get(PortKey(bridge, device)) == number
         return sender_at(names, bridge, number) if is_current else None

@@ -44,12 +44,7 @@ class LiveFilter:
         self._to_endpoint = None
         if query.to and not self._to_address:
             self._to_endpoint = endpoint_on_other_host(names, query.to) or find_sender(names, query.to)
-        # A source on another host has no bridge here, and so no ingress port.
-        self._can_filter_by_port = (
-            self._source is not None
-            and self._source.bridge != ""
-            and (not self._source.is_endpoint or _keeps_in_port(names, self._source))
-        )
+        self._can_filter_by_port = self._source is not None and _has_fixed_in_port(names, self._source)
 
     @property
     def narrow(self) -> bool:
@@ -64,15 +59,14 @@ class LiveFilter:
 
         The filter matches the ingress port and the EtherType. It matches IP addresses only if the flow cache
         is large, because an address filter can miss drops. One cached flow can cover many addresses, but Open
-        vSwitch compares only the addresses of the flow's first packet.
+        vSwitch compares only the addresses of the flow's first packet. `kind` is the datapath type.
         """
-        ethernet = self._exact_value(f.ETH_TYPE)
-        words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
+        ethertype = self._exact_value(f.ETH_TYPE)
+        words = [_ETHERTYPE_KEYWORDS[ethertype]] if ethertype in _ETHERTYPE_KEYWORDS else []
         if self._source is not None and self._can_filter_by_port:
-            place = (self._source.bridge, self._source.port)
-            for (datapath, port), (bridge, _, number) in ports.items():
-                if datapath == kind and (bridge, number) == place:
-                    words.append(f"in_port={port}")
+            for (datapath_type, datapath_port), (bridge, _, ofport) in ports.items():
+                if datapath_type == kind and bridge == self._source.bridge and ofport == self._source.port:
+                    words.append(f"in_port={datapath_port}")
         if large:
             words += self._address_matches()
         return ",".join(words)
@@ -153,18 +147,26 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     The ingress port normally identifies the sender. On a shared port, such as an uplink, the function
     compares the source MAC or IP address instead.
     """
-    has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_endpoint else True
+    mac_may_match = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
         has_port_to_itself = not source.via
-        return has_port_to_itself or has_its_mac
+        return has_port_to_itself or mac_may_match
     # On any other port, only an endpoint can be recognised, and only on a shared port of its topology.
     if not source.is_endpoint or entered.is_endpoint or entered.topology.name != source.topology.name:
         return False
     addresses = [*source.addresses(4), *source.addresses(6)]
     source_fields = [name for name in ("nw_src", "ipv6_src") if name in packet]
-    return has_its_mac or any(
+    return mac_may_match or any(
         _may_have_value(packet, name, address) for name in source_fields for address in addresses
     )
+
+
+def _has_fixed_in_port(names: HostNames, source: Sender) -> bool:
+    """Check whether a filter for one ingress port finds the packets of `source`."""
+    is_on_other_host = source.bridge == ""
+    if is_on_other_host:
+        return False
+    return not source.is_end or _keeps_in_port(names, source)
 
 
 def _keeps_in_port(names: HostNames, source: Sender) -> bool:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.site_faults import Block, HostFaults
-from vswitchctl.diagnostics.tracing.walk import Exit, Walk
+from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
 from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.resources import Owner
@@ -78,7 +78,9 @@ class Losses:
             return None
         # Each path to the endpoint contributes its first loss, or None if the path works.
         losses = [next(self._losses_up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
-        return losses[0] if losses and all(losses) else None
+        if not losses or None in losses:
+            return None
+        return losses[0]
 
     def before_step(self, step: int) -> Loss | None:
         """Find the first fault, such as a failed link, on the packet's path up to the given step."""
@@ -103,19 +105,24 @@ class Losses:
         for step in walk.way_to(last):
             crossing = walk.crossings.get(step)
             if crossing is not None:
-                exit_, bridge, port = crossing
-                network = self._network(exit_)
-                losses = chain(
-                    self._losses_at_port(
-                        exit_.bridge, exit_.port, exit_.step, network, peer=self._host(bridge)
-                    ),
-                    self._losses_at_port(bridge, port, exit_.step, network, peer=self._host(exit_.bridge)),
-                )
-                yield from (loss._replace(far_bridge=bridge) for loss in losses)
+                yield from self._losses_at_crossing(crossing)
             if step in new_nat_steps:
                 yield from self._losses_at_nat(step)
                 target_address, target_port = new_nat_steps[step].after
                 yield from self._losses_at_failed_target(step, target_address, target_port)
+
+    def _losses_at_crossing(self, crossing: Crossing) -> Iterator[Loss]:
+        """Yield the losses at both ports of a hop between two bridges."""
+        exit_, far_bridge, far_port = crossing
+        network = self._network(exit_)
+        near_losses = self._losses_at_port(
+            exit_.bridge, exit_.port, exit_.step, network, peer=self._host(far_bridge)
+        )
+        far_losses = self._losses_at_port(
+            far_bridge, far_port, exit_.step, network, peer=self._host(exit_.bridge)
+        )
+        for loss in chain(near_losses, far_losses):
+            yield loss._replace(far_bridge=far_bridge)
 
     def _losses_at_port(
         self, bridge: str, port: int, step: int, network: str, peer: str = "", side: str | None = None
@@ -125,10 +132,11 @@ class Losses:
         `peer` is the host at the other end if the port leads to another bridge.
         """
         name = self._hosts.names.port_names.get((bridge, port), "")
+        is_dhcp_client_port = side is not None and side == self._dhcp_client
         blocks = (
             block
             for block in self._faults(bridge).at_port.get((bridge, name), ())
-            if not (block.blockage.spares_dhcp and side == self._dhcp_client)
+            if not (block.blockage.spares_dhcp and is_dhcp_client_port)
         )
         for fault in self._matching_faults(blocks, network, peer):
             yield Loss(fault, step, self._describe_port(bridge, port, name))
@@ -152,13 +160,14 @@ class Losses:
     def _losses_at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
         blocks = self._faults(exit_.bridge).at_next_hop
         address = self._next_hop(exit_) if blocks else ""
-        port = exit_.bridge, self._hosts.names.port_names.get((exit_.bridge, exit_.port), "")
+        if not address:
+            return
+        exit_port = exit_.bridge, self._hosts.names.port_names.get((exit_.bridge, exit_.port), "")
         at_address = (
             block
             for block in blocks
-            if address
-            and ip_address(block.blockage.next_hop) == ip_address(address)
-            and (not block.blockage.port or (block.blockage.bridge, block.blockage.port) == port)
+            if ip_address(block.blockage.next_hop) == ip_address(address)
+            and (not block.blockage.port or (block.blockage.bridge, block.blockage.port) == exit_port)
         )
         for fault in self._matching_faults(at_address, self._network(exit_)):
             yield Loss(fault, exit_.step, f"while the packet travels to next hop {address}")
@@ -166,15 +175,18 @@ class Losses:
     def _next_hop(self, exit_: Exit) -> str:
         """Return the packet's next hop address. Without a next hop, return its destination address."""
         for step in reversed(self._walk.way_to(exit_.step)):
-            cause = self._owner_and_rule(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
-            if cause is not None:
-                owner, rule = cause
-                section, name = split_entity(owner.entity)
-                router = self._source.topology.routers.get(name) if section == "routers" else None
-                # Static routes have the rule numbers from 1 on. The numbers of NAT rules are higher.
-                if router is not None and 0 < rule <= min(len(router.routes), FLOATING_RULE):
-                    return router.routes[rule - 1].via
-                break
+            if self._walk.steps[step].table not in (ROUTE.id, MTU.id):
+                continue
+            cause = self._owner_and_rule(step)
+            if cause is None:
+                continue
+            owner, rule = cause
+            section, name = split_entity(owner.entity)
+            router = self._source.topology.routers.get(name) if section == "routers" else None
+            # Static routes have the rule numbers from 1 on. The numbers of NAT rules are higher.
+            if router is not None and 0 < rule <= min(len(router.routes), FLOATING_RULE):
+                return router.routes[rule - 1].via
+            return exit_.destination
         return exit_.destination
 
     def _losses_at_nat(self, step: int) -> Iterator[Loss]:
@@ -201,13 +213,16 @@ class Losses:
         owner, rule = cause
         for fault, blockage in faults.failed_targets(owner, rule):
             if blockage.target in (address, f"{address}:{port}"):
+                # `Loss.sentence` puts the word "lost" before this text.
                 yield Loss(fault, step, f"or answered with an error at {address}:{port}")
 
     def _matching_faults(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:
         """Yield the faults that affect this packet. A blockage's empty or zero fields match any packet."""
         for fault, blockage in blocks:
+            # A blocked port stops the packets of every topology.
+            concerns_topology = bool(blockage.port) or fault.topology in ("", self._source.topology.name)
             if (
-                (blockage.port or fault.topology in ("", self._source.topology.name))
+                concerns_topology
                 and blockage.network in ("", network)
                 and blockage.peer in ("", peer)
                 and blockage.ip_version in (0, self._ip_version)

@@ -87,6 +87,7 @@ VID_PRESENT = 0x1000
 
 
 ZoneStates = Mapping[int, tuple[str, int]]
+"""`ZoneStates` maps a conntrack zone to the ct_state and the ct_mark that a packet has there."""
 
 
 def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
@@ -98,6 +99,7 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
     for lookup in walk.asked:
         is_committed = lookup.zone in walk.commits
         if is_committed or lookup.state in (ESTABLISHED, REPLY):
+            # The answer travels in the opposite direction, so the answer to a reply is not a reply.
             state = ESTABLISHED if lookup.state == REPLY else REPLY
             mark = 0 if is_committed else lookup.mark
             states[lookup.zone] = state, mark
@@ -133,12 +135,18 @@ class _PendingTrace(NamedTuple):
     only_if_translated: bool = False
 
 
+class _Arrival(NamedTuple):
+    receiver: str
+    exit: Exit
+    fields: dict[str, str]
+
+
 class Walker:
     """A tracer that follows one packet through all bridges on its path.
 
     `cross` is a callback that loads the bridges of a remote host. Two arguments are used only for tracing a
     reply: `remembered` holds the expected conntrack states, and `translations` holds the NAT translations of
-    the request.
+    the request. `told` is the connection that the user has described, if any.
     """
 
     def __init__(
@@ -161,7 +169,7 @@ class Walker:
         self._walk = Walk()
         self._pending: deque[_PendingTrace] = deque()
         # The arrival at an uplink, which counts only if no remote gateway applies NAT to the packet.
-        self._untranslated: tuple[str, Exit, dict[str, str]] | None = None
+        self._arrival_without_nat: _Arrival | None = None
 
     def from_port(self, bridge: str, port: int) -> Walk:
         """Return the path of the packet when it enters through the given port.
@@ -195,8 +203,8 @@ class Walker:
             text = yield _build_trace_command(pending)
             self._process_trace(pending, text)
         self._walk.is_cut_off = bool(self._pending)
-        if self._untranslated is not None:
-            self._walk.arrive(*self._untranslated)
+        if self._arrival_without_nat is not None:
+            self._walk.arrive(*self._arrival_without_nat)
         return self._walk
 
     def _reject_remote_switch(self, bridge: str) -> None:
@@ -218,7 +226,7 @@ class Walker:
         if pending.only_if_translated:
             if not any(fork.table in TRANSLATED_TABLES for fork in traced.forks):
                 return  # Skip a standby NAT gateway, because real frames go only to the active gateway.
-            self._untranslated = None
+            self._arrival_without_nat = None
         offset = len(self._walk.steps)
         self._walk.commits |= traced.commits
         if pending.crossing is not None:
@@ -232,11 +240,12 @@ class Walker:
             self._resume(fork, offset)
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
             self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
-        continues = [self._follow_output(output, traced, offset) for output in traced.outputs]
-        continues.append(self._follow_unresolved(traced, pending.bridge))
+        followed_outputs = [self._follow_output(output, traced, offset) for output in traced.outputs]
+        followed_unresolved = self._follow_unresolved(traced, pending.bridge)
         if traced.mirror_port:
             self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
-        if not traced.forks and not any(continues) and traced.steps:
+        continues = bool(traced.forks) or any(followed_outputs) or followed_unresolved
+        if not continues and traced.steps:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _follow_unresolved(self, traced: Traced, bridge: str) -> bool:
@@ -292,23 +301,24 @@ class Walker:
     ) -> None:
         """Continue the trace after the MTU check (check_pkt_larger), using the packet's size."""
         fields = headers(traced.final, registers=True)
-        port = re.search(r"in_port=(\d+)", traced.final)
         bits = int(fields.get(TOO_LARGE.field.name, "0"), 0)
         if self._packet.size + ETHERNET > measured.longest:
             bits |= TOO_LARGE.mask
         else:
             bits &= ~TOO_LARGE.mask
-        fields |= {"in_port": port[1] if port else "0", TOO_LARGE.field.name: hex(bits)}
+        fields |= {"in_port": _in_port(traced.final), TOO_LARGE.field.name: hex(bits)}
         self._pending.append(_PendingTrace(bridge, flow_text(fields), measured.table, offset + measured.step))
 
     def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
         """Append steps to the traced path. `after` is the index of the step that precedes them."""
         for number, step in enumerate(steps):
-            # Another program's bridge is reached only as the underlay, or by an output that is noted itself.
+            # The bridges of other programs are not checked. The packet reaches one only as the underlay of a
+            # tunnel, or through an output that `_follow_output` records as unfollowed.
             action = find_unknown_action(step) if step.bridge in self._names.bridges else None
             if action:
                 self._walk.unfollowed[len(self._walk.steps)] = action
-            self._walk.before.append(len(self._walk.steps) - 1 if number else after)
+            parent = after if number == 0 else len(self._walk.steps) - 1
+            self._walk.before.append(parent)
             self._walk.steps.append(step)
 
     def _follow_output(self, output: Output, traced: Traced, offset: int) -> bool:
@@ -336,12 +346,13 @@ class Walker:
             return True
         peer = self._find_peer_port(output, end)
         if peer is not None:
-            vid = 0 if output.vid is None else VID_PRESENT | output.vid
-            fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
+            fields = {**fields, "in_port": str(peer), "vlan_tci": _vlan_tci(output)}
             if remote_bridge is not None:
                 fields["tun_id"] = hex(output.vni)
             self._pending.append(
-                _PendingTrace(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer))
+                _PendingTrace(
+                    end, flow_text(fields), table=None, after=exit_.step, crossing=Crossing(exit_, end, peer)
+                )
             )
         return True
 
@@ -356,9 +367,10 @@ class Walker:
             return False
         mac = fields.get("dl_dst", "")
         has_receiver = False
+        # Remote gateways that may apply NAT to the frame take precedence over its destination MAC address.
         translators = lans.translators(uplink, output.vid, fields)
         if translators:
-            self._untranslated = uplink, exit_, fields
+            self._arrival_without_nat = _Arrival(uplink, exit_, fields)
         receivers: Iterable[tuple[str, str]] = translators
         if not translators and mac:
             receivers = lans.beyond(uplink, output.vid, mac)
@@ -368,8 +380,7 @@ class Walker:
             for (port_bridge, port), end in self._names.port_peers.items():
                 if port_bridge != bridge or end != peer_uplink:
                     continue
-                tag = hex(0 if output.vid is None else VID_PRESENT | output.vid)
-                flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
+                flow = flow_text({**fields, "in_port": str(port), "vlan_tci": _vlan_tci(output)})
                 crossing = Crossing(exit_, bridge, port)
                 self._pending.append(
                     _PendingTrace(
@@ -395,12 +406,14 @@ class Walker:
         owner = self._names.port_owners.get((output.bridge, output.port))
         tunnel = (output.bridge, output.port) in self._names.tunnels
         for key, spec in ports.items():
-            is_peer = self._names.towards.get(key) == output.bridge if tunnel else spec.owner == owner
-            if key.bridge == end and is_peer and spec.type != "patch":
+            leads_back = tunnel and self._names.towards.get(key) == output.bridge
+            is_same_link = not tunnel and spec.owner == owner
+            if key.bridge == end and (leads_back or is_same_link) and spec.type != "patch":
                 return self._names.ofports.get(key)
         return None
 
     def _resume(self, fork: Fork, offset: int) -> None:
+        """Queue the run that continues after conntrack, with the state and the NAT that the packet gets."""
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
             # Each IP fragment visits the `nat_fragments` table twice (openflow_apps/nat/fragments.py).
             # Skip a fragment's first visit, which can be recognised by its pkt_mark.
@@ -409,8 +422,7 @@ class Walker:
         zone = int(zone_field[1], 0) if zone_field else 0
         lookup = self._conntrack(fork, zone)
         self._walk.asked.append(lookup)
-        port = re.search(r"in_port=(\d+)", fork.flow)
-        fields = headers(fork.flow, registers=True) | {"in_port": port[1] if port else "0"}
+        fields = headers(fork.flow, registers=True) | {"in_port": _in_port(fork.flow)}
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
             # The NAT simulation of `ofproto/trace` does not work for reply packets.
@@ -418,17 +430,19 @@ class Walker:
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:
-                self._walk.translations.append(translation._replace(step=offset + fork.step))
+                self._record_translation(translation, offset + fork.step)
                 fields = apply_translation(fields, translation)
-                self._packet = replace(
-                    self._packet, fields=apply_translation(self._packet.fields, translation)
-                )
                 tracked["ct_state"] += "|snat" if translation.side == "src" else "|dnat"
         connection = self._packet.connection
         if lookup.state != UNTRACKED and connection is not None:
             tracked |= original_fields(connection, self._given_connection, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
         self._pending.append(_PendingTrace(fork.bridge, flow, fork.table, offset + fork.step))
+
+    def _record_translation(self, translation: Translation, step: int) -> None:
+        """Add a translation to the path, and apply it to the packet that later runs start from."""
+        self._walk.translations.append(translation._replace(step=step))
+        self._packet = replace(self._packet, fields=apply_translation(self._packet.fields, translation))
 
     def _translation(self, fork: Fork, zone: int, fields: dict[str, str], offset: int) -> Translation | None:
         """Return the NAT translation that applies to the packet, or None.
@@ -464,6 +478,17 @@ class Walker:
         kind = self._names.bridge(fork.bridge).datapath_type
         dump = self._appctl(fork.bridge, "dpctl/dump-conntrack", f"{kind}@ovs-{kind}", f"zone={zone}")
         return dump.splitlines()
+
+
+def _in_port(flow: str) -> str:
+    """Return the ingress port number in the text of a flow, or '0' if it has none."""
+    port = re.search(r"in_port=(\d+)", flow)
+    return port[1] if port else "0"
+
+
+def _vlan_tci(output: Output) -> str:
+    """Return the value of the field vlan_tci with which a frame arrives after an output."""
+    return hex(0 if output.vid is None else VID_PRESENT | output.vid)
 
 
 def _build_trace_command(pending: _PendingTrace) -> Command:

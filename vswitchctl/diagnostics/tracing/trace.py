@@ -120,48 +120,52 @@ class TraceService:
         if source.is_endpoint:
             for service in _traced_services():
                 request, headers = service.complete_request(request, headers, source.mac)
-        to = _find_destination(hosts, source, request, headers)
+        receiver = _find_destination(hosts, source, request, headers)
         holders = _find_virtual_ip_holders(hosts, source, request.to)
         if holders:
-            to = None  # Only the trace can show which endpoint holds the virtual IP now.
-        packet = first_packet(request, headers, source, to)
-        if request.to is not None and to is not None and source.via and source.via == to.via:
+            receiver = None  # Only the trace can show which endpoint holds the virtual IP now.
+        packet = first_packet(request, headers, source, receiver)
+        if request.to is not None and receiver is not None and source.via and source.via == receiver.via:
             return add_firewall_warning(
-                _describe_linux_bridge_delivery(source, to, packet), source, to, self._loop.host
+                _describe_linux_bridge_delivery(source, receiver, packet), source, receiver, self._loop.host
             )
         is_group = bool(group_mac(source, address_of(request.to)))
-        if is_group:
-            goal = _ANY_RECEIVER
-        elif holders:
-            goal = Destination(holders, end=True, floating=request.to or "")
-        else:
-            goal = _ANY_RECEIVER if request.to is None else _build_goal(source, to)
-        name = (request.to or "") if to is None else to.end
+        goal = _ANY_RECEIVER if is_group else _unicast_goal(source, receiver, request.to, holders)
+        destination_name = (request.to or "") if receiver is None else receiver.end
         forth, walk = _trace_direction(
-            hosts, packet, source, name, goal, given_connection=_parse_given_connection(request, packet)
+            hosts,
+            packet,
+            source,
+            destination_name,
+            goal,
+            given_connection=_parse_given_connection(request, packet),
         )
         for service in _traced_services():
             if forth.verdict == "delivered" and forth.reached == (service.endpoint(source.network),):
-                return _trace_service_reply(service, hosts, packet, source, name, forth, walk)
+                return _trace_service_reply(service, hosts, packet, source, destination_name, forth, walk)
         if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED_HOST_MAC:
-            forth = _describe_undeclared_destination(forth, source, name)
+            forth = _describe_undeclared_destination(forth, source, destination_name)
         is_unnamed_unicast = goal.anything and not is_group
-        if is_unnamed_unicast or goal.floating or _endpoint_across_router(walk, source, name):
+        if is_unnamed_unicast or goal.floating or _endpoint_across_router(walk, source, destination_name):
             # The request did not identify the receiver, so take it from the trace.
-            to = _find_receiver(hosts.names, source, walk, to)
-        if forth.verdict != "delivered" or to is None or not packet.has_answer:
+            receiver = _find_receiver(hosts.names, source, walk, receiver)
+        if forth.verdict != "delivered" or receiver is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
             view = TraceView(
-                source=source.end, to=name, sentence=forth.sentence, delivered=delivered, forth=forth
+                source=source.end,
+                to=destination_name,
+                sentence=forth.sentence,
+                delivered=delivered,
+                forth=forth,
             )
             inward = partial(self._trace_inward, hosts, source, request, headers)
             view = follow_through_host(
                 view, walk.arrived, source, hosts.names.intent, self._loop.host, inward
             )
-            return add_firewall_warning(view, source, to, self._loop.host)
-        reply = _trace_reply(hosts, packet, source, to, walk)
-        view = _with_reply(source, to.end, forth, reply)
-        return add_firewall_warning(view, source, to, self._loop.host)
+            return add_firewall_warning(view, source, receiver, self._loop.host)
+        reply = _trace_reply(hosts, packet, source, receiver, walk)
+        view = _with_reply(source, receiver.end, forth, reply)
+        return add_firewall_warning(view, source, receiver, self._loop.host)
 
     def _trace_inward(
         self,
@@ -183,6 +187,15 @@ class TraceService:
         return self._trace_from(
             hosts, find_entry(hosts.names, name), request.model_copy(update={"to": to}), inward_headers
         )
+
+
+def _unicast_goal(
+    source: Sender, receiver: Sender | None, requested: str | None, holders: frozenset[str]
+) -> Destination:
+    """Return where a unicast packet must arrive. `holders` share the requested address as a virtual IP."""
+    if holders:
+        return Destination(holders, end=True, floating=requested or "")
+    return _ANY_RECEIVER if requested is None else _build_goal(source, receiver)
 
 
 def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
@@ -317,12 +330,10 @@ def _trace_direction(
     remote_bridges = set(hosts.names.tunnels.values())
     arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
     ends = tuple(end for end in arrived if end not in remote_bridges)
-    last_step = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
     if decision.loss is not None:
-        last_step = decision.loss.step
-    shown_steps = (
-        walk.way_to(last_step) if last_step is not None else _find_deciding_branch(walk, decision.decided)
-    )
+        shown_steps = walk.way_to(decision.loss.step)
+    else:
+        shown_steps = _steps_to_goal(walk, goal, arrived, decision.decided)
     stages = build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends)
     way = Way(
         packet=flow_text(packet.fields),
@@ -341,6 +352,14 @@ def _trace_direction(
         stages=with_hops(stages, walk, shown_steps),
     )
     return way, walk
+
+
+def _steps_to_goal(walk: Walk, goal: Destination, arrived: Iterable[str], decided: int | None) -> list[int]:
+    """Return the steps to the first wanted receiver, or else the branch on which the packet was dropped."""
+    for end in arrived:
+        if end in goal.wanted:
+            return walk.way_to(walk.reached[end])
+    return _find_deciding_branch(walk, decided)
 
 
 def _has_changed_network(walk: Walk, source: Sender) -> bool:
@@ -374,7 +393,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
 
 
 def _endpoint_across_router(walk: Walk, source: Sender, address: str) -> str:
-    """Return the endpoint with IP address `address` if the packet crossed a router's outside, or ''.
+    """Return the endpoint with IP address `address` if the packet came in through a router, or ''.
 
     Such a packet has passed NAT, or is an IPv6 packet from an uplink, which a router does not translate.
     """
@@ -463,11 +482,7 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
         return find_sender(hosts.names, nat_target)
     version = ip_address(address).version
     topology = source.topology
-    routers = router_of(source.topology)
-    networks = [source.network]
-    networks += [
-        name for name in routers if routers[name] == routers.get(source.network) and name not in networks
-    ]
+    networks = [source.network, *_other_networks_of_router(source)]
     for network in networks:
         for end, interface in topology.endpoints().items():
             if interface.network != network:
@@ -491,18 +506,23 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
     if not address:
         return frozenset()
     topology = source.topology
-    routers = router_of(topology)
     holders = set[str]()
-    for network in routers:
-        if network != source.network and routers[network] == routers.get(source.network):
-            for end in possible_holders(topology, network, address):
-                receiver = end
-                # If the lookup fails, for example because a host is down, use the endpoint's own name.
-                with suppress(UserError, Unreachable):
-                    hosts.load_host_of(f"{topology.name}/{end}")
-                    receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end
-                holders.add(receiver)
+    for network in _other_networks_of_router(source):
+        for end in possible_holders(topology, network, address):
+            receiver = end
+            # If the lookup fails, for example because a host is down, use the endpoint's own name.
+            with suppress(UserError, Unreachable):
+                hosts.load_host_of(f"{topology.name}/{end}")
+                receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end
+            holders.add(receiver)
     return frozenset(holders)
+
+
+def _other_networks_of_router(source: Sender) -> list[str]:
+    """Return the networks of the sender's router, except the sender's own network."""
+    routers = router_of(source.topology)
+    own_router = routers.get(source.network)
+    return [name for name, router in routers.items() if router == own_router and name != source.network]
 
 
 def _addresses(texts: Iterable[str], version: int) -> list[str]:

@@ -63,8 +63,8 @@ class Context:
 
     def place(self, bridge: str) -> str:
         """Return 'bridge NAME', followed by 'of host HOST' if the topology has several hosts."""
-        is_site = len(self.topology.hosts) > 1
-        return f"bridge {bridge} of host {self.host(bridge)}" if is_site else f"bridge {bridge}"
+        has_several_hosts = len(self.topology.hosts) > 1
+        return f"bridge {bridge} of host {self.host(bridge)}" if has_several_hosts else f"bridge {bridge}"
 
     def line(self, cause: tuple[Owner, int] | None) -> str:
         """Return ' (FILE:LINE)' for an object or rule in the topology file, or '' if it is unknown."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from vswitchctl.diagnostics.tracing.losses import Loss
 from vswitchctl.diagnostics.tracing.stages.branch import Visit, visits_up_to
@@ -28,17 +29,8 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     decision = context.decision
     walk = context.walk
     source = context.source
-    receivers = [end for end in arrived if end not in (source.end, source.via)]
-    if receivers and (goal.anything or decision.verdict == "elsewhere"):
-        ends = receivers
-    else:
-        ends = [end for end in arrived if end in goal.wanted]
-    if decision.loss is not None:
-        last_step = decision.loss.step
-    elif decision.verdict == "delivered":
-        last_step = min((walk.reached[end] for end in ends), default=_NO_STEP)
-    else:
-        last_step = _NO_STEP if decision.decided is None else decision.decided
+    ends = _receivers_to_describe(context, goal, arrived)
+    last_step = _last_step_to_describe(context, ends)
     visits = visits_up_to(walk, last_step)
     stages = [*_source_stages(context, visits), *_path_stages(context, visits)]
     if decision.loss is not None:
@@ -59,6 +51,25 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
         isolation = f"no router connects network {source.network} to {goal.apart}"
         stages[-1] = stages[-1].model_copy(update={"text": f"{stages[-1].text}; {isolation}"})
     return tuple(stages)
+
+
+def _receivers_to_describe(context: Context, goal: Destination, arrived: Sequence[str]) -> list[str]:
+    """Return the wanted receivers, or all but the sender if any will do or the packet went elsewhere."""
+    source = context.source
+    others = [end for end in arrived if end not in (source.end, source.via)]
+    if others and (goal.anything or context.decision.verdict == "elsewhere"):
+        return others
+    return [end for end in arrived if end in goal.wanted]
+
+
+def _last_step_to_describe(context: Context, ends: Sequence[str]) -> int:
+    """Return the step at which the packet is lost, first delivered, or otherwise decided."""
+    decision = context.decision
+    if decision.loss is not None:
+        return decision.loss.step
+    if decision.verdict == "delivered":
+        return min((context.walk.reached[end] for end in ends), default=_NO_STEP)
+    return _NO_STEP if decision.decided is None else decision.decided
 
 
 def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
@@ -96,18 +107,26 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     """Describe each visit, which is a run of trace steps on one bridge, and the links between the visits."""
     walk = context.walk
     source = context.source
-    sender = source.end if source.is_endpoint and not source.via else ""
-    for previous, visit in zip([None, *visits], visits, strict=False):
-        if previous is not None:
-            crossing = crossing_stage(context, previous[-1], walk.steps[visit[0]].bridge)
-            if crossing is not None:
-                yield crossing
-            # If a VM sends a tagged frame, treat its VLAN interface (such as eth0.10) as the sender.
-            # The first visit of such a frame passes only the classifier table.
-            is_vlan_interface = sender and [walk.steps[number].table for number in previous] == [CLASSIFY.id]
-            tagged = f"{sender}.{context.packet.fields.get('dl_vlan')}"
-            sender = tagged if is_vlan_interface and context.topology.interface(tagged) else ""
+    sender = source.end if source.is_end and not source.via else ""
+    if visits:
+        yield from bridge_stages(context, visits[0], sender)
+    for previous, visit in pairwise(visits):
+        crossing = crossing_stage(context, previous[-1], walk.steps[visit[0]].bridge)
+        if crossing is not None:
+            yield crossing
+        sender = _vlan_interface_after(context, previous, sender)
         yield from bridge_stages(context, visit, sender)
+
+
+def _vlan_interface_after(context: Context, visit: Visit, sender: str) -> str:
+    """Return the VLAN interface, such as eth0.10, that counts as the sender after a visit, or ''.
+
+    The first visit of a tagged frame from a VM passes only the classifier table.
+    """
+    if not sender or [context.walk.steps[number].table for number in visit] != [CLASSIFY.id]:
+        return ""
+    tagged = f"{sender}.{context.packet.fields.get('dl_vlan')}"
+    return tagged if context.topology.interface(tagged) else ""
 
 
 def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
