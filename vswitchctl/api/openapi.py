@@ -166,7 +166,7 @@ def _describe_access(document: dict[str, Any], calls: Calls) -> None:
             continue
         operation["security"] = [{SCHEME: [call.role.value]}]
         operation["x-tenants"] = call.access.tenants
-        # A read can be forwarded with `?host=`, which may name an unknown host.
+        # A viewer's routes only read, so `?host=` can forward them. It may name an unknown host.
         if call.role is Role.VIEWER and call.path.startswith(PREFIX):
             operation.setdefault("parameters", []).append(HOST_PARAMETER)
             _refer_to_error_reply(operation, HTTPStatus.NOT_FOUND.value)
@@ -234,5 +234,7 @@ def _find_example(schema: dict[str, Any], examples: Mapping[str, Any]) -> Any:
     if "$ref" in schema:
         schema_name = schema["$ref"].rpartition("/")[2]
         return examples.get(_model_name(schema_name))
-    item = _find_example(schema["items"], examples) if "items" in schema else None
+    if "items" not in schema:
+        return None
+    item = _find_example(schema["items"], examples)
     return None if item is None else [item]

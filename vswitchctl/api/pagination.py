@@ -155,40 +155,25 @@ def _wrap_list_handler(
     A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread. FastAPI reads
     the wrapper's signature, which has the handler's parameters and the `list_*` parameters of
     `_list_parameters`. In the nested functions, `values` holds the values of both kinds.
+
+    Both wrappers start the requests to the other hosts (`Elsewhere`), read the local list, and merge them.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
     # A handler that takes the tenant restricts its own result. The wrapper does that for the other
     # synchronous handlers, and the other asynchronous ones are closed to tenants.
-    needs_tenant_filter = not is_async and not _takes_tenant(signature)
+    handler_restricts = _takes_tenant(signature)
+    wrapper_restricts = not is_async and not handler_restricts
     topology_in_path = re.match(r"/topologies/\{(?P<parameter>\w+)\}", path)
     if "topology" in filters and topology_in_path:
         filters.remove("topology")
-
-    def merge_and_reply(
-        values: Mapping[str, Any], remote_lists: Elsewhere[Any], read_local: Callable[[], Sequence[View]]
-    ) -> Response:
-        active_filters = {
-            name: values[f"list_{name}"] for name in filters if values[f"list_{name}"] is not None
-        }
-        views, unreachable_hosts = remote_lists.with_own(read_local)
-        response = _build_list_reply(
-            request=values["list_request"],
-            tenant=values["list_scope"],
-            page=values["list_page"],
-            filters=active_filters,
-            view=view,
-            views=views,
-        )
-        response.headers.update(unreachable(unreachable_hosts, values["list_request"]))
-        return response
 
     def handler_arguments(values: Mapping[str, Any]) -> dict[str, Any]:
         return {name: values[name] for name in signature.parameters}
 
     def list_visible_views(values: Mapping[str, Any]) -> Sequence[View]:
-        tenant: TenantScope | None = values["list_scope"]
-        if tenant is None or not needs_tenant_filter:
+        tenant: TenantScope | None = values["list_tenant_scope"]
+        if tenant is None or not wrapper_restricts:
             return endpoint(**handler_arguments(values))  # type: ignore[no-any-return]
         topology = None if topology_in_path is None else values[topology_in_path["parameter"]]
         arguments = tenant.arguments(handler_arguments(values), topology)
@@ -201,7 +186,7 @@ def _wrap_list_handler(
     @functools.wraps(endpoint)
     def sync_handler(**values: Any) -> Response:
         remote_lists = Elsewhere(values["list_request"], view)
-        return merge_and_reply(values, remote_lists, lambda: list_visible_views(values))
+        return _merge_and_reply(view, filters, values, remote_lists, lambda: list_visible_views(values))
 
     @functools.wraps(endpoint)
     async def async_handler(**values: Any) -> Response:
@@ -209,11 +194,12 @@ def _wrap_list_handler(
         remote_lists = await in_thread(request.app.state.waiting, lambda: Elsewhere(request, view))
         read_local = await _capture_result(endpoint(**handler_arguments(values)))
         return await in_thread(
-            request.app.state.waiting, lambda: merge_and_reply(values, remote_lists, read_local)
+            request.app.state.waiting,
+            lambda: _merge_and_reply(view, filters, values, remote_lists, read_local),
         )
 
     wrapped: Any = async_handler if is_async else sync_handler
-    setattr(wrapped, FOR_TENANTS, needs_tenant_filter or _takes_tenant(signature))
+    setattr(wrapped, FOR_TENANTS, handler_restricts or wrapper_restricts)
     wrapped.__signature__ = signature.replace(
         parameters=[
             *(parameter.replace(kind=parameter.KEYWORD_ONLY) for parameter in signature.parameters.values()),
@@ -222,6 +208,29 @@ def _wrap_list_handler(
         return_annotation=Response,
     )
     return wrapped  # type: ignore[no-any-return]
+
+
+def _merge_and_reply(
+    view: type[View],
+    filters: Sequence[str],
+    values: Mapping[str, Any],
+    remote_lists: Elsewhere[Any],
+    read_local: LocalViewReader,
+) -> Response:
+    """Merge the lists of all hosts into one reply. `values` holds the arguments for `_list_parameters`."""
+    request: Request = values["list_request"]
+    filter_values = {name: values[f"list_{name}"] for name in filters}
+    views, unreachable_hosts = remote_lists.with_own(read_local)
+    response = _build_list_reply(
+        request=request,
+        tenant=values["list_tenant_scope"],
+        page=values["list_page"],
+        filters={name: value for name, value in filter_values.items() if value is not None},
+        view=view,
+        views=views,
+    )
+    response.headers.update(unreachable(unreachable_hosts, request))
+    return response
 
 
 async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
@@ -254,12 +263,13 @@ def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
 
     The result maps the field name of each list to the class of its items.
     """
-    arguments = {name: get_args(field.annotation) for name, field in view.model_fields.items()}
-    return {
-        name: args[0]
-        for name, args in arguments.items()
-        if args[1:] == (...,) and isinstance(args[0], type) and issubclass(args[0], View)
-    }
+    nested_types: dict[str, type[View]] = {}
+    for name, field in view.model_fields.items():
+        arguments = get_args(field.annotation)
+        is_list = len(arguments) == 2 and arguments[1] is Ellipsis  # The annotation is `tuple[X, ...]`.
+        if is_list and isinstance(arguments[0], type) and issubclass(arguments[0], View):
+            nested_types[name] = arguments[0]
+    return nested_types
 
 
 def _matches_filter(item: View, name: str, value: str) -> bool:
@@ -271,6 +281,7 @@ def _matches_filter(item: View, name: str, value: str) -> bool:
         field_value = getattr(item, name)
         if value == field_value:
             return True
+        # A tenant can also be written as TOPOLOGY/TENANT.
         return name == "tenant" and value == f"{getattr(item, 'topology', '')}/{field_value}"
     for field in _nested_view_types(type(item)):
         if any(_matches_filter(nested, name, value) for nested in getattr(item, field)):
@@ -284,7 +295,7 @@ def _list_parameters(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
         return inspect.Parameter(name, kind, annotation=annotation, default=default)
 
     yield parameter("list_request", Request)
-    yield parameter("list_scope", TenantDep)
+    yield parameter("list_tenant_scope", TenantDep)
     yield parameter("list_page", PageDep)
     for name in filters:
         query = Query(alias=name, description=FILTERS[name])
@@ -332,27 +343,40 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
         return tuple(_sort_key(getattr(item, name)) for name in names)
 
     ordered = sorted(views, key=key)
-    first = 0
-    if page.cursor is not None:
-        *values, returned_count = decoded(page.cursor, [object] * len(names) + [int])
-        after = tuple(map(_sort_key, values))
-        equal_indexes = [number for number, item in enumerate(ordered) if key(item) == after]
-        later_indexes = (number for number, item in enumerate(ordered) if key(item) > after)
-        unsent_indexes = equal_indexes[returned_count:]
-        first = unsent_indexes[0] if unsent_indexes else next(later_indexes, len(ordered))
-    last = len(ordered) if page.limit is None else first + page.limit
-    items = ordered[first:last]
-    if last >= len(ordered):
+
+    def position_after(cursor: str) -> int:
+        """Return the index of the first item that has not been sent."""
+        key_types: list[type] = [object] * len(names)
+        *key_values, sent_with_key = decoded(cursor, [*key_types, int])
+        last_sent_key = tuple(map(_sort_key, key_values))
+        same_key_indexes = [index for index, item in enumerate(ordered) if key(item) == last_sent_key]
+        unsent_indexes = same_key_indexes[sent_with_key:]
+        if unsent_indexes:
+            return unsent_indexes[0]
+        later_indexes = (index for index, item in enumerate(ordered) if key(item) > last_sent_key)
+        return next(later_indexes, len(ordered))
+
+    start = 0 if page.cursor is None else position_after(page.cursor)
+    end = len(ordered) if page.limit is None else start + page.limit
+    items = ordered[start:end]
+    if end >= len(ordered):
         return items, None
-    equal_count = sum(1 for item in ordered[:last] if key(item) == key(items[-1]))
-    return items, encoded([*(getattr(items[-1], name) for name in names), equal_count])
+    last_item = items[-1]
+    key_values = [getattr(last_item, name) for name in names]
+    sent_with_key = sum(1 for item in ordered[:end] if key(item) == key(last_item))
+    return items, encoded([*key_values, sent_with_key])
 
 
 def _sort_key(value: Any) -> tuple[int, int | float, str]:
-    """Return a sort key that puts None first, then numbers, and then all other values as text."""
+    """Return a sort key that puts None first, then numbers, and then all other values as text.
+
+    The key is (rank of the type, number, text), so that values of different types are never compared.
+    """
     if value is None:
         return 0, 0, ""
-    return (1, value, "") if isinstance(value, int | float) else (2, 0, str(value))
+    if isinstance(value, int | float):
+        return 1, value, ""
+    return 2, 0, str(value)
 
 
 def encoded(values: Sequence[Any]) -> str:
@@ -410,11 +434,11 @@ def _quality(accept: str, media_type: str) -> float:
 
 def array(documents: Iterable[str]) -> Iterator[str]:
     """Yield the pieces of a JSON array that contains the given JSON documents."""
-    separator = "["
+    is_open = False
     for document in documents:
-        yield separator + document
-        separator = ","
-    yield "[]" if separator == "[" else "]"
+        yield ("," if is_open else "[") + document
+        is_open = True
+    yield "]" if is_open else "[]"
 
 
 def releasing_gil(items: Iterable[Item]) -> Iterator[Item]:

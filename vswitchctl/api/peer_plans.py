@@ -36,7 +36,7 @@ therefore never forward this header, or the client could skip validation.
 """
 
 PeerPlan = list[PlanView] | VswitchctlError
-"""The reply of one host: a list that holds its plan, or its error."""
+"""The reply of one host: its error, or its plan in a list of one item, as `parsed` returns it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,7 @@ class PeerPlans:
         self._request = request
         self._body = body
         self._peers = peers_of(request)
+        # `_send_change` stores the 'file:line' locations here if it leaves them out of the request.
         self._sources: Mapping[str, str] = {}
         self._change_replies = {} if change is None else self._send_change(hosts, change)
         self._document_replies = self._send_document(set(hosts) - self._change_replies.keys())
@@ -74,8 +75,9 @@ class PeerPlans:
         for host, reply in replies.items():
             if isinstance(reply, RetryableError):
                 plans[host] = reply
-            elif isinstance(reply, list) and host in same_database:
-                plans[host] = [self._with_sources(reply[0])]
+            elif not isinstance(reply, VswitchctlError) and host in same_database:
+                plan = reply[0]
+                plans[host] = [self._with_sources(plan)]
             else:
                 # The host has a different topology version or database, or has rejected the change.
                 # Send the whole document, so that the host's error messages can include line numbers.
@@ -84,23 +86,29 @@ class PeerPlans:
         return dict(sorted(plans.items()))
 
     def _hosts_with_same_database(self, replies: Mapping[str, PeerPlan]) -> set[str]:
-        """Return the hosts that use this host's database, either directly or through a relay."""
+        """Return the hosts that use this host's database, either directly or through a relay.
+
+        A member of a cluster reports the UUID of the database, whereas a client reports the addresses of its
+        servers. Hosts can therefore share a database even if they report different values.
+        """
         hosts = self._peers.registered()
         local_name = self._peers.host
         if local_name not in hosts:
             return set()
-        databases = {host: plan[0].database for host, plan in replies.items() if isinstance(plan, list)}
-        databases[local_name] = hosts[local_name].database
-        with_equal_database = {
-            host for host, database in databases.items() if database == databases[local_name]
+        databases = {
+            host: reply[0].database
+            for host, reply in replies.items()
+            if not isinstance(reply, VswitchctlError)
         }
+        databases[local_name] = hosts[local_name].database
+        with_equal_value = {host for host, database in databases.items() if database == databases[local_name]}
         database_and_address = {
             host: (database, hosts[host].address) for host, database in databases.items() if host in hosts
         }
-        for members in group_hosts_by_cluster(database_and_address).values():
-            if local_name in members:
-                return with_equal_database.union(members)
-        return with_equal_database
+        for cluster_hosts in group_hosts_by_cluster(database_and_address).values():
+            if local_name in cluster_hosts:
+                return with_equal_value.union(cluster_hosts)
+        return with_equal_value
 
     def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
         """Send the change to the hosts whose release understands it, and return their pending replies."""
@@ -117,7 +125,7 @@ class PeerPlans:
             return {}
         # If the request omits the 'file:line' locations, keep them for `_with_sources`.
         self._sources = {} if change.flows else proposal.candidate.sources
-        query = ("flows", str(change.flows).lower()), ("impact", str(change.impact).lower())
+        query = (("flows", str(change.flows).lower()), ("impact", str(change.impact).lower()))
         headers = {**JSON_HEADERS, CHANGE_HEADER: "1"}
         content = body.model_dump_json().encode()
         question = PeerRequest(f"{PREFIX}/topologies:plan", query, "POST", headers, content)

@@ -37,18 +37,29 @@ def planned(
     `hosts` must include the hosts of both the old and the new topology. Unreachable hosts cause only a
     warning. If possible, a host receives only the difference from the stored topology (`change`). Otherwise,
     the host receives the original request with its complete `body`.
+
+    `own` computes the plan of this host. With `brief`, the other hosts are asked only if that plan shows that
+    the change can interrupt traffic.
     """
     peers = peers_of(request)
     # If the caller is another daemon, omit the topology diff, which the caller computes itself.
     if caller_of(request).host:
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
-    if is_of_one(request) or not peers.host or not hosts - {peers.host}:
+    other_hosts = hosts - {peers.host}
+    asks_for_one_host = is_of_one(request)
+    if asks_for_one_host or not peers.host or not other_hosts:
         return _with_database_id(own(), peers)
-    early_plan = own() if brief else None
-    if early_plan is not None and not (early_plan.may_cut_connections or early_plan.interruptions):
-        return _with_database_id(early_plan, peers).located(peers.host)
-    replies = PeerPlans(request, hosts - {peers.host}, body, change)
-    local_plan = _with_database_id(early_plan or own(), peers).located(peers.host)
+    if brief:
+        own_plan = own()
+        may_interrupt = own_plan.may_cut_connections or own_plan.interruptions
+        if not may_interrupt:
+            return _with_database_id(own_plan, peers).located(peers.host)
+        replies = PeerPlans(request, other_hosts, body, change)
+    else:
+        # Start the requests first, so that all hosts compute their plans at the same time.
+        replies = PeerPlans(request, other_hosts, body, change)
+        own_plan = own()
+    local_plan = _with_database_id(own_plan, peers).located(peers.host)
     peer_plans = {
         host: _plan_from_reply(host, reply, local_plan) for host, reply in replies.results().items()
     }
@@ -76,18 +87,25 @@ def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
 
 
 def _plan_from_reply(host: str, reply: list[PlanView] | VswitchctlError, local_plan: PlanView) -> PlanView:
-    if not isinstance(reply, VswitchctlError):
-        plan = reply[0].located(host)
-        if "interruptions" in reply[0].model_fields_set:
-            return plan
-        return _with_unknown_interruptions(plan, host, "runs a release before 0.10.0", local_plan)
     if isinstance(reply, InvalidTopology):
         raise reply
-    if not isinstance(reply, RetryableError | NotFound):
+    if isinstance(reply, RetryableError | NotFound):
+        return _plan_of_unreachable_host(host, reply, local_plan)
+    if isinstance(reply, VswitchctlError):
         raise type(reply)(f"on host '{host}': {reply.message}", reply.remedy)
+    received_plan = reply[0]
+    plan = received_plan.located(host)
+    # Older releases do not send this field.
+    if "interruptions" in received_plan.model_fields_set:
+        return plan
+    return _with_unknown_interruptions(plan, host, "runs a release before 0.10.0", local_plan)
+
+
+def _plan_of_unreachable_host(host: str, error: VswitchctlError, local_plan: PlanView) -> PlanView:
+    """Return a plan without changes that warns of the missing reply."""
     warning = WarningView(
         code="host-unreachable",
-        message=reply.message,
+        message=error.message,
         remedy=f"to see the changes for host '{host}', run the plan again when that host is available",
     )
     plan = PlanView(

@@ -109,8 +109,8 @@ def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> 
     An unknown name often causes the other errors, so the first one gives the detail and the remedy.
     """
     route = f"{call.method} {call.path}"
-    unknown = [error["loc"] for error in errors if error["type"] == UNKNOWN_NAME]
-    remedies = {place: call.inputs.remedy(route, place) for place in unknown[:MAX_UNKNOWN_NAMES]}
+    unknown_places = [error["loc"] for error in errors if error["type"] == UNKNOWN_NAME]
+    remedies = {place: call.inputs.remedy(route, place) for place in unknown_places[:MAX_UNKNOWN_NAMES]}
     findings = []
     for error in errors:
         place = error["loc"]
@@ -118,8 +118,8 @@ def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> 
         findings.append({"path": _printable(".".join(map(str, place))), "message": message})
     detail = "the request does not match the schema of this API route"
     remedy = "see /openapi.json"
-    if unknown:
-        first_place = unknown[0]
+    if unknown_places:
+        first_place = unknown_places[0]
         name = first_place[-1]
         detail = _printable(f"the route {route} has no {_kind_of_name(first_place)} '{name}'")
         remedy = remedies[first_place]

@@ -157,5 +157,8 @@ def _fields_at(annotation: Any, place: Place) -> set[str]:
             models_of_field += _models_in(types.get(step))
             if step in get_args(types.get("kind")):
                 models_of_kind.append(model)
-        models = models_of_field or models_of_kind or models
+        if models_of_field:
+            models = models_of_field
+        elif models_of_kind:
+            models = models_of_kind
     return {name for model in models for name in _field_types(model)}

@@ -46,13 +46,14 @@ V = TypeVar("V", bound=View)
 class _Scope:
     """The part of the site that a status report covers, in addition to this host.
 
-    - `peers` are the hosts to ask, and `named_hosts` are the hosts that must have connected to the database.
+    - `intent` holds the topologies in that part, and `peer_names` are the hosts to ask.
+    - `named_hosts` are the hosts that topologies name, which must have connected to the database.
     - A background check omits the problems that the peers report themselves, and reloads no VMs.
     """
 
     stored_hosts: Mapping[str, StoredHost]
     intent: Intent
-    peers: Set[str] = frozenset()
+    peer_names: Set[str] = frozenset()
     named_hosts: Set[str] = frozenset()
     is_background: bool = False
 
@@ -70,21 +71,22 @@ def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = No
             raise
     if all_hosts:
         scope = _Scope(
-            stored_hosts, intent, peers=stored_hosts.keys() - {host.name}, named_hosts=_hosts_of(intent)
+            stored_hosts, intent, peer_names=stored_hosts.keys() - {host.name}, named_hosts=_hosts_of(intent)
         )
     else:
         scope = _Scope(stored_hosts, _topologies_on(host.name, intent))
     endpoints = Endpoints(scope.intent)
-    hosts = {host.name, *scope.peers, *scope.named_hosts}
+    hosts = {host.name, *scope.peer_names, *scope.named_hosts}
     subject = None if name is None else Subject(name, scope.intent, hosts, endpoints)
-    topologies = scope.intent
-    if subject is not None:
-        topologies = {topology: intent[topology] for topology in subject.topologies}
-    view, health = _status(host, peers, scope, topologies)
+    if subject is None:
+        reported_topologies = scope.intent
+    else:
+        reported_topologies = {topology: intent[topology] for topology in subject.topologies}
+    view, health = _collect_status(host, peers, scope, reported_topologies)
     update = {
-        "audited": audited_in_site(topologies),
+        "audited": audited_in_site(reported_topologies),
         "problems": name_cut_off_vms(view.problems, health, scope.intent),
-        "unconfirmed": tuple(_describe_unconfirmed(host, topologies)),
+        "unconfirmed": tuple(_describe_unconfirmed(host, reported_topologies)),
     }
     view = view.model_copy(update=update)
     return weigh_status(view, health, scope.intent, endpoints, subject)
@@ -110,6 +112,9 @@ def find_watched_problems(
 
     A share has the host's own problems, and those that only a comparison with its neighbours reveals. Its
     cost does not grow with the number of hosts, and it needs no replica of the whole database.
+
+    `own_store` holds at least this host's topologies. If it is `host.store` itself, no other topologies are
+    looked up.
     """
     stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}
@@ -126,8 +131,8 @@ def find_watched_problems(
     # Also ask every host in maintenance. If such a host is off, that explains the dead tunnels to it.
     peers_in_maintenance = host.maintenance.hosts().intersection(stored_hosts.keys() - {host.name})
     asked = neighbours(host.name, stored_hosts) | peers_in_maintenance
-    scope = _Scope(stored_hosts, intent, peers=asked, named_hosts=named_hosts, is_background=True)
-    status, _ = _status(host, peers, scope, intent)
+    scope = _Scope(stored_hosts, intent, peer_names=asked, named_hosts=named_hosts, is_background=True)
+    status, _ = _collect_status(host, peers, scope, intent)
     return status.problems
 
 
@@ -146,27 +151,30 @@ def _topologies_on(host: str, intent: Intent) -> Intent:
     return {name: stored for name, stored in intent.items() if stored.concerns(host)}
 
 
-def _status(
+def _collect_status(
     host: Host, peers: Peers, scope: _Scope, topologies: Collection[str]
 ) -> tuple[StatusView, list[HealthView]]:
     """Return the status, in which only `topologies` are counted, and the health reports behind it."""
     intent = scope.intent
     # The cheapest health check is enough to learn whether a peer replies.
-    kinds = (("kind", "host"),) if scope.is_background else ()
+    health_query = (("kind", "host"),) if scope.is_background else ()
     health_replies = peers.ask_all(
-        PeerRequest(f"{PREFIX}/health", kinds, seconds=HEALTH_TIMEOUT), scope.peers
+        PeerRequest(f"{PREFIX}/health", health_query, seconds=HEALTH_TIMEOUT), scope.peer_names
     )
-    part_replies = _query_peers(peers, scope.peers, "/topologies:parts")
+    part_replies = _query_peers(peers, scope.peer_names, "/topologies:parts")
     health = [*host.health.views(), *_health_of_others(health_replies, scope)]
     never_connected = scope.named_hosts - scope.stored_hosts.keys() - {host.name}
     health += map(missing_host, sorted(never_connected))
 
     # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
-    covered_hosts = {host.name, *scope.peers}
+    covered_hosts = {host.name, *scope.peer_names}
     findings = _diagnose(host, peers, scope, covered_hosts - _stopped_hosts(health))
 
     # A part is the state of one topology on one host.
-    parts = [*host.inventory.parts(), *parse_successful_replies(part_replies, PartView)] if intent else []
+    parts: list[PartView] = []
+    if intent:
+        parts += host.inventory.parts()
+        parts += parse_successful_replies(part_replies, PartView)
     parts = mark_outdated_parts(parts, {name: stored.generation for name, stored in intent.items()})
     silent_topologies = _silent_topologies(scope, parts, host.name)
     if scope.is_background:

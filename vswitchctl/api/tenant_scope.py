@@ -16,7 +16,7 @@ from dataclasses import fields, replace
 from functools import cache
 from ipaddress import ip_address
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
@@ -93,17 +93,24 @@ A tenant may not set arbitrary packet headers, because it could then imitate ano
 """
 
 
-ENTITY_FILTERS = {
-    "network": ("network", ("networks",)),
-    "interface": ("interface", ("interfaces", "nodes")),
-    "acl": ("ACL", ("acls",)),
-    "port": ("port", ("interfaces", "links", "nodes")),
-    "entity": ("entity", ("",)),
-}
-"""The query filters in which a tenant may name only its own objects, such as `?network=web`.
+class _EntityFilter(NamedTuple):
+    """The noun for a filter's error messages, and the sections of the topology to search for its value."""
 
-Each filter maps to the noun for error messages, and to the sections of the topology to search.
-"""
+    noun: str
+    sections: tuple[str, ...]
+
+
+_SECTION_IN_VALUE = ""
+"""This stands for the section if the value of a filter names it already, as in 'nodes/web1'."""
+
+ENTITY_FILTERS = {
+    "network": _EntityFilter(noun="network", sections=("networks",)),
+    "interface": _EntityFilter(noun="interface", sections=("interfaces", "nodes")),
+    "acl": _EntityFilter(noun="ACL", sections=("acls",)),
+    "port": _EntityFilter(noun="port", sections=("interfaces", "links", "nodes")),
+    "entity": _EntityFilter(noun="entity", sections=(_SECTION_IN_VALUE,)),
+}
+"""The query filters in which a tenant may name only its own objects, such as `?network=web`."""
 
 V = TypeVar("V", bound=View)
 
@@ -171,12 +178,14 @@ class TenantScope:
         """
         ownership = self._owned_by_topology()
         own_views = self._views(views, ownership)
+        # `View` does not declare `topology`, but `_views` keeps only the views that have this field.
         results = (reduce(view, ownership[vars(view)["topology"]]) for view in own_views)
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
         """Return the arguments of a list request, restricted to the tenant's own objects.
 
+        `topology` is the topology in the path of the request, if there is one.
         Raise NotFound if an argument names an object that the tenant does not own.
         """
         arguments = dict(given)
@@ -219,7 +228,7 @@ class TenantScope:
         owned = self._owned_in(topology)
         stored = self._host.inventory.stored(topology)
         sources = {entity: text for entity, text in stored.sources.items() if entity in owned.entities}
-        return Stored(owned.document, stored.generation, {}, sources, places=stored.places)
+        return Stored(owned.document, stored.generation, tags={}, sources=sources, places=stored.places)
 
     def routers(self, *, everywhere: bool = False) -> tuple[RouterView, ...]:
         """Return the tenant's routers, each with only the networks and gateways that the tenant owns."""
@@ -298,9 +307,9 @@ class TenantScope:
         bridge = filters.get("bridge")
         if bridge is not None and not any(bridge in owned.bridges for owned in ownership.values()):
             raise NotFound(f"unknown bridge '{bridge}'")
-        for name, (noun, kinds) in ENTITY_FILTERS.items():
+        for name, (noun, sections) in ENTITY_FILTERS.items():
             text = filters.get(name)
-            if isinstance(text, str) and not has_entity(ownership, text, kinds):
+            if isinstance(text, str) and not has_entity(ownership, text, sections):
                 raise NotFound(f"unknown {noun} '{text}'")
 
     def trace(self, request: TraceRequest) -> TraceView:
@@ -362,7 +371,7 @@ class TenantScope:
                 return view.model_copy(update={direction: hidden, "sentence": summary})
         return view
 
-    def _foreign_path_error(self, ways: Iterable[Way], ownership: dict[str, TenantPart]) -> Forbidden:
+    def _foreign_path_error(self, paths: Iterable[Way], ownership: dict[str, TenantPart]) -> Forbidden:
         """Return the error for a packet trace that passes through objects that the tenant does not own.
 
         The message names none of these objects, except for ACLs that the tenant can already see on its own
@@ -370,7 +379,7 @@ class TenantScope:
         """
         shared_acls = _shared_acls(ownership)
         hit_acls: set[str] = set()
-        for path in ways:
+        for path in paths:
             hit_acls.update(shared_acls[hop.entity] for hop in path.hops if hop.entity in shared_acls)
         if not hit_acls:
             return Forbidden(
@@ -391,7 +400,7 @@ class TenantScope:
             ),
         )
 
-    def _may_see_path(self, way: Way, ownership: dict[str, TenantPart]) -> bool:
+    def _may_see_path(self, path: Way, ownership: dict[str, TenantPart]) -> bool:
         """Return whether a traced path has only the tenant's objects, bridges, links and uplinks."""
         entities = _qualified_entities(ownership)
         visible_ends: set[str] = set()
@@ -400,13 +409,12 @@ class TenantScope:
             visible_ends.update(service_end(network) for network in owned.document.networks)
             nodes = self._host.inventory.document(topology).nodes
             visible_ends.update(name for name, node in nodes.items() if isinstance(node, Uplink))
-        hops_visible = all(
-            not hop.entity
-            or hop.entity in entities
-            or split_entity(hop.entity).name.startswith(SHARED_ENTITY_PREFIXES)
-            for hop in way.hops
-        )
-        return hops_visible and visible_ends.issuperset(way.reached)
+
+        def may_see(entity: str) -> bool:
+            return entity in entities or split_entity(entity).name.startswith(SHARED_ENTITY_PREFIXES)
+
+        hops_visible = all(may_see(hop.entity) for hop in path.hops if hop.entity)
+        return hops_visible and visible_ends.issuperset(path.reached)
 
 
 def _shared_acls(ownership: Mapping[str, TenantPart]) -> dict[str, str]:

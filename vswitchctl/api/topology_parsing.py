@@ -46,6 +46,9 @@ TOPOLOGY_REQUEST_BODY: Final[dict[str, Any]] = {
 The API also accepts YAML, but listing two media types would cause warnings in OpenAPI client generators.
 """
 
+_NO_LAYOUT_HASH: Final = b""
+"""The layout hash of a malformed request. It differs from every real hash."""
+
 TopologyLookup = Callable[[str], Topology | None]
 """A function that returns the stored topology with a given name, or None if there is none."""
 
@@ -54,12 +57,13 @@ TopologyLookup = Callable[[str], Topology | None]
 class _ParsedBody:
     """A parsed topology, cached so that the next request does not have to parse it again.
 
-    - `body` is a hash of the request body. It detects an identical request.
-    - `layout` is a hash of the topology without its ACLs and groups. It detects that the rest is unchanged.
+    - `body_hash` is a hash of the request body. It detects an identical request.
+    - `layout_hash` is a hash of the topology without its ACLs and groups. It detects that the rest is
+      unchanged.
     """
 
-    body: bytes
-    layout: bytes
+    body_hash: bytes
+    layout_hash: bytes
     document: TopologyDocument
     warnings: tuple[Finding, ...]
 
@@ -80,23 +84,27 @@ class DocumentParser:
 
         `decoded` is the body as plain data, if the caller has it already.
         """
-        last = self._last
-        digest = sha256(body).digest()
-        if last is None or last.body != digest:
-            last = _parse_body(body, decoded, digest, last)
-        topology = _reuse_stored_objects(last.document.topology, stored)
-        if topology is not last.document.topology:
-            last = replace(last, document=last.document.model_copy(update={"topology": topology}))
-        self._last = last
-        return last.document, last.warnings
+        previous = self._last
+        body_hash = sha256(body).digest()
+        if previous is not None and previous.body_hash == body_hash:
+            parsed = previous
+        else:
+            parsed = _parse_body(body, decoded, body_hash, previous)
+        topology = _reuse_stored_objects(parsed.document.topology, stored)
+        if topology is not parsed.document.topology:
+            parsed = replace(parsed, document=parsed.document.model_copy(update={"topology": topology}))
+        self._last = parsed
+        return parsed.document, parsed.warnings
 
 
-def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topology:
-    stored_topology = stored(topology.name)
+def _reuse_stored_objects(topology: Topology, find_stored: TopologyLookup) -> Topology:
+    stored_topology = find_stored(topology.name)
     return topology if stored_topology is None else reuse_unchanged_objects(topology, stored_topology)
 
 
 class _ParsedFile(NamedTuple):
+    """A parsed file. `file.document` is the loader's result, and `document` is the API's model of it."""
+
     file: ReadFile
     document: TopologyDocument
 
@@ -117,28 +125,29 @@ class FileParser:
             text = decode(body, source)
         except Unreadable as error:
             raise InvalidTopology(tuple(source.findings)) from error
-        last = self._last
-        if last is None or (last.file.text, last.file.name) != (text, name):
-            read = read_again(
+        previous = self._last
+        if previous is not None and previous.file.text == text and previous.file.name == name:
+            file, document = previous
+        else:
+            loaded = read_again(
                 text,
                 name,
-                None if last is None else last.file,
-                lambda topology: standalone_nodes(topology, stored(topology.name)),
+                last=None if previous is None else previous.file,
+                standalone=lambda topology: standalone_nodes(topology, stored(topology.name)),
             )
-            file = ReadFile(name, text, read)
-            document = TopologyDocument(topology=read.require(), sources=read.sources)
-        else:
-            file, document = last
+            file = ReadFile(name, text, loaded)
+            document = TopologyDocument(topology=loaded.require(), sources=loaded.sources)
         topology = _reuse_stored_objects(document.topology, stored)
         if topology is not document.topology:
             document = document.model_copy(update={"topology": topology})
+            # The next parse starts from `file`, so it must hold the reused objects too.
             file = replace(file, document=replace(file.document, topology=topology))
         self._last = _ParsedFile(file, document)
         return document, file.document.warnings
 
 
 @without_collecting
-def _parse_body(body: bytes, data: Any, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
+def _parse_body(body: bytes, decoded: Any, body_hash: bytes, last: _ParsedBody | None) -> _ParsedBody:
     """Parse the JSON topology in a request body, or raise ValidationError.
 
     If only the ACLs and groups differ from the previous request (`last`), the other sections are not parsed
@@ -146,19 +155,19 @@ def _parse_body(body: bytes, data: Any, digest: bytes, last: _ParsedBody | None)
     """
     document = None
     try:
-        if data is None:
-            data = from_json(body)
-        topology = dict(data["topology"])
-        policy = {name: topology.pop(name) for name in POLICY_SECTIONS if name in topology}
-        layout = sha256(to_json(topology)).digest()
-        if last is not None and last.layout == layout:
-            document = _with_policy(data, policy, last.document.topology)
+        if decoded is None:
+            decoded = from_json(body)
+        layout = dict(decoded["topology"])
+        policy = {name: layout.pop(name) for name in POLICY_SECTIONS if name in layout}
+        layout_hash = sha256(to_json(layout)).digest()
+        if last is not None and last.layout_hash == layout_hash:
+            document = _with_policy(decoded, policy, last.document.topology)
     except (ValueError, TypeError, KeyError, AttributeError):
         # The request is malformed, so let pydantic validate the whole body and report the exact error.
-        layout = b""
+        layout_hash = _NO_LAYOUT_HASH
     if document is None:
         document = TopologyDocument.model_validate_json(body)
-    return _ParsedBody(digest, layout, document, request_warnings(data["topology"]))
+    return _ParsedBody(body_hash, layout_hash, document, request_warnings(decoded["topology"]))
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
@@ -200,18 +209,18 @@ async def read_document(
     """Parse the topology in the body of a request, which is either JSON or the text of a YAML file."""
     body = await request.body()
 
-    def stored(name: str) -> Topology | None:
+    def find_stored(name: str) -> Topology | None:
         stored_topology = known(host, name)
         return None if stored_topology is None else stored_topology.declared
 
-    if not is_yaml(request):
+    if is_yaml(request):
+        document, warnings = await in_thread(waiting, lambda: _parse_file(body, file, find_stored))
+        request.state.file = (file, body)
+    else:
+        # The check for unknown names may have decoded the JSON already.
         decoded = getattr(request.state, "decoded", None)
-        document, request.state.warnings = await in_thread(
-            waiting, lambda: _parse_json_request(body, stored, decoded)
-        )
-        return document
-    document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
-    request.state.file = file, body
+        document, warnings = await in_thread(waiting, lambda: _parse_json_request(body, find_stored, decoded))
+    request.state.warnings = warnings
     return document
 
 

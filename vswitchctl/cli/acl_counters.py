@@ -81,6 +81,7 @@ def acls(
         selected_acls = None
         if name is not None:
             selected_acls = {(view.topology, view.acl) for view in _select_rules(client, name)}
+    # The log is read through clients of its own, so the client above is no longer needed.
     _print_log(ctx, selected_acls, follow, json)
 
 

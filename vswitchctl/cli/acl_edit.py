@@ -52,7 +52,7 @@ SECTIONS: dict[str, Section] = {"acl": "acls", "group": "groups"}
 
 def register(app: typer.Typer) -> None:
     for name, section in SECTIONS.items():
-        noun = name.replace("acl", "ACL")
+        noun = "ACL" if name == "acl" else name
         text = f"List, show, change or remove the {noun}s of a topology."
         commands = typer.Typer(name=name, help=text, no_args_is_help=True)
         add_list_command(commands, section, f"the {noun}s")
@@ -131,7 +131,7 @@ def remove(
 ) -> None:
     from vswitchctl.model.state.intent import PolicyChange
 
-    change = PolicyChange(_selected_section(ctx), name, None)
+    change = PolicyChange(_selected_section(ctx), name, value=None)
     with context.client(ctx) as client:
         if dry_run:
             # Check that the ACL or group exists before previewing its removal.

@@ -178,6 +178,7 @@ def finish(
 
 def _print_operation(operation: OperationView, plan: PlanView | None) -> None:
     """Print an operation as JSON, with the interruptions of its plan if there are any."""
+    # The plan may be None, or the unvalidated reply of an older daemon that lacks this field.
     interruptions = getattr(plan, "interruptions", ())
     if not interruptions:
         print_json(operation)
@@ -247,8 +248,8 @@ def _show_progress(events: Iterator[OperationView], operation: OperationView) ->
     """
     last = operation
     if is_plain(sys.stderr):
-        for last in events:  # noqa: B007
-            pass
+        for event in events:
+            last = event
         return last
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 

@@ -115,7 +115,7 @@ def _stopping_on_signals(ctx: typer.Context, capture_id: str) -> Iterator[None]:
     from vswitchctl.model.views.capture import CaptureStop
 
     def restore_handlers() -> None:
-        for number, handler in handlers.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
     def stop(*_: object) -> None:
@@ -123,7 +123,7 @@ def _stopping_on_signals(ctx: typer.Context, capture_id: str) -> Iterator[None]:
         with context.client(ctx) as client, suppress(NotFound):  # The capture may have just ended.
             client.send("POST", "/captures:stop", CaptureStop(id=capture_id), {})
 
-    handlers = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
+    previous_handlers = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield
     finally:
@@ -131,11 +131,17 @@ def _stopping_on_signals(ctx: typer.Context, capture_id: str) -> Iterator[None]:
 
 
 def _open_output(write: str | None, json: bool) -> AbstractContextManager[IO[bytes] | None]:
-    """Open the destination of the pcap data. A new file is private, because packets can contain secrets."""
+    """Open the destination of the pcap data: a file, standard output, or a tcpdump that prints the packets.
+
+    With --json and without --write, the destination is None, because the JSON records contain the data.
+    A new file is private, because packets can contain secrets.
+    """
     from vswitchctl.drivers.tcpdump.program import decoding
 
+    if write is None and json:
+        return nullcontext()
     if write is None:
-        return nullcontext() if json else decoding(lambda line: print_lines([line]))
+        return decoding(lambda line: print_lines([line]))
     if write == STDOUT:
         return nullcontext(binary_stdout())
     return open(write, "wb", opener=partial(os.open, mode=0o600))
@@ -146,13 +152,14 @@ def _copy_updates(
 ) -> tuple[CaptureUpdate, bool]:
     """Write the packets and print the messages. Return the last update, and whether there were warnings."""
     has_warnings = False
-    # A write would reveal that the reader of a pipe has exited, but an idle capture writes nothing.
-    closed_pipes = poll()
+    # Stop when the reader of an output pipe exits. An idle capture has no write that could fail, so poll
+    # the pipes for errors.
+    pipe_poller = poll()
     for file in (sys.__stdout__, output):
         if file is not None:
-            closed_pipes.register(file, POLLERR)
+            pipe_poller.register(file, POLLERR)
     for update in updates:
-        if any(events & POLLERR for _, events in closed_pipes.poll(0)):
+        if any(events & POLLERR for _, events in pipe_poller.poll(0)):
             raise BrokenPipeError
         if output is not None:
             output.write(b64decode(update.pcap))

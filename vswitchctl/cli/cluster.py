@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import time
-from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -215,17 +214,23 @@ def set_address(
     from vswitchctl.daemon import launch
     from vswitchctl.membership.address_change import AddressChange
 
-    settings = previous = context.local_settings(ctx)
-    change = AddressChange(previous, address, _parse_members(members or []))
-    with ExitStack() as stack:
+    old_settings = context.local_settings(ctx)
+    change = AddressChange(old_settings, address, _parse_members(members or []))
+    # A daemon that was stopped is always started again. After an error, it keeps the old settings.
+    settings = old_settings
+    is_daemon_stopped = False
 
-        def stop_daemon() -> None:
-            launch.stop_daemon(previous)
-            # Start the daemon again even after an error. By then, `settings` is new if the change succeeded.
-            stack.callback(lambda: launch.up(settings, lambda _: None))
+    def stop_daemon() -> None:
+        nonlocal is_daemon_stopped
+        launch.stop_daemon(old_settings)
+        is_daemon_stopped = True
 
+    try:
         is_complete = change.run(stop_daemon)
         settings = change.settings
+    finally:
+        if is_daemon_stopped:
+            launch.up(settings, lambda _: None)
     if is_complete:
         _wait_until_ready(settings, timeout)
     if json:
@@ -257,10 +262,13 @@ def _wait_until_ready(settings: Settings, timeout: float) -> None:
     from vswitchctl.membership.database_role import configured_location
     from vswitchctl.membership.status import wait_for
 
-    expected = settings.host, str(configured_location(settings).ip), "ready"
+    new_address = str(configured_location(settings).ip)
 
     def is_ready(view: MembershipView) -> bool:
-        return any((host.name, host.address, host.state) == expected for host in view.hosts)
+        return any(
+            host.name == settings.host and host.address == new_address and host.state == "ready"
+            for host in view.hosts
+        )
 
     view = wait_for(settings, is_ready, timeout)
     if not is_ready(view):
@@ -339,12 +347,15 @@ def remove(
         message = f"Withdrew the invitation of host {name}."
         notes = []
     else:
+        # If the host was removed earlier, only the steps after the removal are repeated.
         if kind == "host":
             administration.check_removal(name)
             _confirm_removal(name, yes)
             administration.remove(name)
         message = f"Removed host {name} and revoked its certificates."
-        notes = [NEW_CA_EFFECT, *_wait_for_rotation(settings, timeout), *_forget_host(ctx, name)]
+        cluster_warnings = _wait_for_rotation(settings, timeout)
+        report_notes = _forget_host(ctx, name)
+        notes = [NEW_CA_EFFECT, *cluster_warnings, *report_notes]
     if json:
         print_json({"removed": name, "notes": notes})
         return

@@ -1,7 +1,7 @@
 """ETags and conditional requests (RFC 9110 sections 8.8.3 and 13).
 
-An ETag is a topology's version number, such as `"7"`. Replies with runtime state add a hash, as in
-`"7;0f3a..."`. Writes compare only the version number.
+An ETag is a topology's generation (version number), such as `"7"`. Replies with runtime state add a hash,
+as in `"7;0f3a..."`. Writes compare only the generation.
 """
 
 from __future__ import annotations
@@ -20,6 +20,9 @@ _TAG: Final = re.compile(r'(?P<weak>W/)?"(?P<value>[^"]*)"')
 
 MAX_GENERATION: Final = 2**63 - 1
 """The highest version number of a topology, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
+
+_NOT_STORED: Final = 0
+"""The generation of a topology that does not exist."""
 
 IfNoneMatch = Annotated[
     str | None,
@@ -80,36 +83,36 @@ class Condition:
         return (self._if_none_match or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
-        """Return the topology version that the client expects, or None if any version is acceptable.
+        """Return the generation that the client expects, or None if any generation is acceptable.
 
-        Version 0 means that the topology must not exist. This method may block, and may raise Outdated.
+        Generation 0 means that the topology must not exist. This method may block, and may raise Outdated.
         """
         if self._if_match is not None:
             return self._check_if_match(self._if_match, topology, _read_generation(host, topology))
         if self.absent:
-            return 0
+            return _NOT_STORED
         if self._if_none_match is not None:
             return self._check_if_none_match(topology, _read_generation(host, topology))
         return None
 
     @staticmethod
     def _check_if_match(header: str, topology: str, current: int) -> int:
-        """Return the version that the If-Match header requires. Weak ETags never match."""
-        if header.strip() == "*" and current:
+        """Return the generation that the If-Match header requires. Weak ETags never match."""
+        is_stored = current != _NOT_STORED
+        if header.strip() == "*" and is_stored:
             return current
         strong_tags = [tag for tag in _parse_etags(header) if not tag.is_weak]
-        requested = [int(tag.generation) for tag in strong_tags if tag.generation.isdecimal()]
-        candidates = [generation for generation in requested if generation <= MAX_GENERATION]
-        if current in candidates:
+        numbers = [int(tag.generation) for tag in strong_tags if tag.generation.isdecimal()]
+        accepted_generations = [number for number in numbers if number <= MAX_GENERATION]
+        if current in accepted_generations:
             return current
-        if len(candidates) == 1:
-            # The write itself rejects this outdated version.
-            return candidates[0]
-        required = header[:80]
+        # The header is outdated. A write checks only one expected generation, so a single one is left for
+        # the write to reject, and any other header is rejected here.
+        if len(accepted_generations) == 1:
+            return accepted_generations[0]
+        actual = f"is at generation {current}" if is_stored else "is not stored"
         raise Outdated(
-            f"topology '{topology}' is at generation {current}, but the If-Match header requires {required}"
-            if current
-            else f"topology '{topology}' is not stored, but the If-Match header requires {required}",
+            f"topology '{topology}' {actual}, but the If-Match header requires {header[:80]}",
             (
                 "fetch the current version of the topology, check what has changed, and then send your "
                 "request again"
@@ -117,9 +120,9 @@ class Condition:
         )
 
     def _check_if_none_match(self, topology: str, current: int) -> int:
-        """Check the If-None-Match header, and return the topology's current version number.
+        """Check the If-None-Match header, and return the topology's current generation.
 
-        Raise Outdated if the header lists that version (RFC 9110 section 13.1.2).
+        Raise Outdated if the header lists that generation (RFC 9110 section 13.1.2).
         """
         if str(current) in (tag.generation for tag in _parse_etags(self._if_none_match or "")):
             raise Outdated(
@@ -152,7 +155,7 @@ def _read_generation(host: Host, topology: str) -> int:
     try:
         return host.inventory.stored(topology).generation
     except NotFound:
-        return 0
+        return _NOT_STORED
 
 
 IfMatch = Annotated[

@@ -14,7 +14,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from time import monotonic
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import parse_qsl
 
 from fastapi import Request, Response
@@ -74,9 +74,8 @@ class _Key(NamedTuple):
 
 @dataclass
 class _CachedReply:
-    """The cached result of a request: either the ID of its operation or its HTTP response."""
+    """The HTTP response to a request that started no operation. `status` is 0 until the response starts."""
 
-    operation: str | None = None
     status: int = 0
     headers: list[tuple[bytes, bytes]] = field(default_factory=list)
     body: bytes = b""
@@ -88,17 +87,23 @@ class _CachedReply:
 
 
 @dataclass
+class _StartedOperation:
+    """The result of a request that started an operation. A retry gets the operation's current state."""
+
+    id: str
+
+
+@dataclass
 class _Record:
     """The cache entry for one idempotency key.
 
-    - `request` is a hash of the original request.
-    - `answer` provides the reply when it is ready. A result of None means that a retry must run the request
-      again.
+    `outcome` completes as soon as a retry can be answered. None means that a retry must run the request
+    again.
     """
 
-    request: bytes
-    since: float
-    answer: asyncio.Future[_CachedReply | None]
+    request_hash: bytes
+    created_at: float
+    outcome: asyncio.Future[_StartedOperation | _CachedReply | None]
 
 
 class IdempotencyKeys:
@@ -130,18 +135,18 @@ class IdempotencyKeys:
             await http_problem(error)(scope, receive, send)
             return
         if not 0 < len(key) <= MAX_KEY_LENGTH:
-            await _refusal(
-                f"the value of the {IDEMPOTENCY_HEADER} header must be 1 to {MAX_KEY_LENGTH} characters long",
-                HTTPStatus.BAD_REQUEST,
-            )(scope, receive, send)
+            detail = (
+                f"the value of the {IDEMPOTENCY_HEADER} header must be 1 to {MAX_KEY_LENGTH} characters long"
+            )
+            await _refusal(detail, HTTPStatus.BAD_REQUEST)(scope, receive, send)
             return
         authorization = request.headers.get("authorization", "")
         caller_hash = hashlib.blake2b(authorization.encode(), digest_size=16).digest()
-        digest = _hash_request(scope, request.headers, body)
-        await self._execute_once(_Key(caller_hash, key), digest, body, scope, receive, send)
+        request_hash = _hash_request(scope, request.headers, body)
+        await self._execute_once(_Key(caller_hash, key), request_hash, body, scope, receive, send)
 
     async def _execute_once(
-        self, key: _Key, digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
+        self, key: _Key, request_hash: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
         """Replay the reply to an earlier request with this key, or else run the request.
 
@@ -149,38 +154,38 @@ class IdempotencyKeys:
         started in the meantime.
         """
         while (record := self._find_record(key)) is not None:
-            if record.request != digest:
+            if record.request_hash != request_hash:
                 detail = (
                     f"the value '{key.header_value}' of the {IDEMPOTENCY_HEADER} "
                     "header was already used for a different request"
                 )
                 await _refusal(detail, HTTPStatus.UNPROCESSABLE_ENTITY)(scope, receive, send)
                 return
-            cached_reply = await asyncio.shield(record.answer)
-            if cached_reply is not None:
-                await _replay_reply(cached_reply, scope, receive, send)
+            outcome = await asyncio.shield(record.outcome)
+            if outcome is not None:
+                await _replay_reply(outcome, scope, receive, send)
                 return
-        await self._execute_and_cache(key, digest, body, scope, receive, send)
+        await self._execute_and_cache(key, request_hash, body, scope, receive, send)
 
     def _find_record(self, key: _Key) -> _Record | None:
         """Drop the expired records, and return the record of `key` if there is one."""
         oldest = monotonic() - self._lifetime
-        while self._records and next(iter(self._records.values())).since < oldest:
+        while self._records and next(iter(self._records.values())).created_at < oldest:
             self._records.popitem(last=False)
         return self._records.get(key)
 
     async def _execute_and_cache(
-        self, key: _Key, digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
+        self, key: _Key, request_hash: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
-        record = _Record(digest, monotonic(), asyncio.get_running_loop().create_future())
+        record = _Record(request_hash, monotonic(), asyncio.get_running_loop().create_future())
         self._records[key] = record
         while len(self._records) > self._max_keys:
             self._records.popitem(last=False)
         sent = _CachedReply()
 
         def cache_operation(operation: OperationView) -> None:
-            if not record.answer.done():
-                record.answer.set_result(_CachedReply(operation.id))
+            if not record.outcome.done():
+                record.outcome.set_result(_StartedOperation(operation.id))
 
         async def send_and_record(message: Message) -> None:
             if message["type"] == "http.response.start":
@@ -197,19 +202,19 @@ class IdempotencyKeys:
                 send_and_record,
             )
         finally:
-            # A request that started an operation already has its answer, from `cache_operation`.
-            if not record.answer.done():
+            # A request that started an operation already has its outcome, from `cache_operation`.
+            if not record.outcome.done():
                 self._cache_or_forget(key, record, sent)
 
     def _cache_or_forget(self, key: _Key, record: _Record, reply: _CachedReply) -> None:
         """Keep the reply for retries if possible. Otherwise, free the key so that a retry runs again."""
         if reply.is_cacheable:
-            record.answer.set_result(reply)
+            record.outcome.set_result(reply)
             return
         # The record may have been evicted, and the key may belong to a newer request by now.
         if self._records.get(key) is record:
             del self._records[key]
-        record.answer.set_result(None)
+        record.outcome.set_result(None)
 
 
 def replay_body(body: bytes, receive: Receive) -> Receive:
@@ -236,13 +241,15 @@ def _hash_request(scope: Scope, headers: Headers, body: bytes) -> bytes:
     return hashlib.blake2b("\0".join(parts).encode() + b"\0" + body, digest_size=32).digest()
 
 
-async def _replay_reply(cached: _CachedReply, scope: Scope, receive: Receive, send: Send) -> None:
-    replayed: dict[str, Any] = {"Idempotent-Replayed": "true"}
-    response = await _reply_with_operation(cached.operation, scope) if cached.operation is not None else None
-    if response is None:
-        response = Response(cached.body, cached.status)
-        response.raw_headers = list(cached.headers)
-    response.headers.update(replayed)
+async def _replay_reply(
+    outcome: _StartedOperation | _CachedReply, scope: Scope, receive: Receive, send: Send
+) -> None:
+    if isinstance(outcome, _StartedOperation):
+        response = await _reply_with_operation(outcome.id, scope)
+    else:
+        response = Response(outcome.body, outcome.status)
+        response.raw_headers = list(outcome.headers)
+    response.headers.update({"Idempotent-Replayed": "true"})
     await response(scope, receive, send)
 
 

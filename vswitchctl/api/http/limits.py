@@ -90,9 +90,11 @@ def site_of(address: str) -> str:
     client_ip = ip_address(address.partition("%")[0])
     if not isinstance(client_ip, IPv6Address):
         return str(client_ip)
+    if client_ip.ipv4_mapped is not None:
+        return str(client_ip.ipv4_mapped)
     host_bits = client_ip.max_prefixlen - CLIENT_PREFIX_LENGTH
     prefix = (int(client_ip) >> host_bits) << host_bits
-    return str(client_ip.ipv4_mapped or IPv6Address(prefix))
+    return str(IPv6Address(prefix))
 
 
 class Buckets:
@@ -144,6 +146,7 @@ class Slots:
         self._held: Counter[str] = Counter()
 
     def free(self, key: str) -> bool:
+        """Return whether the key has a free slot."""
         return self._held[key] < self._limit_per_key
 
     @contextmanager

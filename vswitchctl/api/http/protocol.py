@@ -26,23 +26,25 @@ _log = logging.getLogger(__name__)
 
 
 class Step(Enum):
-    """The phase of an HTTP connection, which determines its timeout.
+    """The step of an HTTP connection, which determines its timeout.
 
-    HEAD and BODY wait for that part of a request, READER waits for the client to read, and END waits for the
-    connection to close.
-
-    WORK has no timeout. It covers running requests, and idle connections that uvicorn itself closes.
+    Every step except WORK has a timeout.
     """
 
     HEAD = auto()
+    """The server waits for the headers of a request."""
     BODY = auto()
+    """The server waits for the body of a request."""
     WORK = auto()
+    """A request is running, or the connection is idle and uvicorn itself will close it."""
     READER = auto()
+    """The server waits for the client to read the reply."""
     END = auto()
+    """The server waits for the connection to close."""
 
 
 class BoundedProtocol(H11Protocol):
-    """The HTTP protocol of one connection, with a timeout for each phase of a request.
+    """The HTTP protocol of one connection, with a timeout for each step of a request.
 
     `app_state` must contain the `Peer` under the key 'peer' and the `ApiLimits` under the key 'limits'.
     """
@@ -53,15 +55,18 @@ class BoundedProtocol(H11Protocol):
         self.on_end: Callable[[], None] | None = None
         self._step = Step.WORK
         self._timer: asyncio.TimerHandle | None = None
-        self._begun = 0.0
-        self._received = 0
+        self._step_started_at = 0.0
+        self._bytes_in_step = 0
         self._is_lost = False
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         peer: Peer = self.app_state["peer"]
         host = _read_common_name(transport.get_extra_info("peercert"))
-        self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, self._abort, host)}
+        self.app_state = {
+            **self.app_state,
+            "peer": Peer(uid=peer.uid, address=peer.address, abort=self._abort, host=host),
+        }
         self._update_timer()
 
     def _abort(self) -> None:
@@ -70,9 +75,10 @@ class BoundedProtocol(H11Protocol):
             self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        self._received += len(data)
+        self._bytes_in_step += len(data)
         super().data_received(data)
-        if self._step is Step.BODY and self._received > MAX_DISCARDED_BYTES:
+        # A body of this size has been refused already, so its data is only being discarded.
+        if self._step is Step.BODY and self._bytes_in_step > MAX_DISCARDED_BYTES:
             self.transport.abort()
         self._update_timer()
 
@@ -105,15 +111,15 @@ class BoundedProtocol(H11Protocol):
         if self.on_end is not None:
             self.on_end()
 
-    # The following methods enforce the timeout of each connection phase with a single timer.
+    # The following methods enforce the timeout of each connection step with a single timer.
 
     def _update_timer(self) -> None:
         step = self._current_step()
         if step is self._step:
             return
         self._step = step
-        self._begun = time.monotonic()
-        self._received = 0
+        self._step_started_at = time.monotonic()
+        self._bytes_in_step = 0
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None
@@ -127,21 +133,25 @@ class BoundedProtocol(H11Protocol):
             return Step.READER
         if self.conn.their_state is h11.SEND_BODY:
             return Step.BODY
-        # `cycle` is None before the first request, and `trailing_data[0]` holds the unparsed bytes.
-        is_new_request = self.cycle is None or self.conn.trailing_data[0]
-        return Step.HEAD if is_new_request and self.conn.their_state is h11.IDLE else Step.WORK
+        if self.conn.their_state is not h11.IDLE:
+            return Step.WORK
+        if self.cycle is None:  # The first request has not arrived yet.
+            return Step.HEAD
+        unparsed_bytes, _ = self.conn.trailing_data
+        return Step.HEAD if unparsed_bytes else Step.WORK
 
     def _timeout(self) -> float:
-        """Return the timeout of the connection's current phase in seconds.
+        """Return the timeout of the connection's current step in seconds.
 
         The timeout for a request body grows with the number of bytes received.
         """
         if self._step is Step.BODY:
-            return self._limits.body + self._received / MIN_BODY_RATE
+            return self._limits.body + self._bytes_in_step / MIN_BODY_RATE
         return self._limits.head if self._step is Step.HEAD else self._limits.write
 
     def _check_timeout(self) -> None:
-        remaining = self._begun + self._timeout() - time.monotonic()
+        remaining = self._step_started_at + self._timeout() - time.monotonic()
+        # The client is not to blame for a late body while the server itself has stopped reading.
         reading_paused = self._step is Step.BODY and self.flow.read_paused
         if remaining > 0 or reading_paused:
             delay = remaining if remaining > 0 else self._limits.body

@@ -12,12 +12,12 @@ import signal
 import socket
 import ssl
 import threading
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 import uvicorn
 from fastapi import FastAPI
@@ -33,7 +33,7 @@ from vswitchctl.errors import RetryableError
 from vswitchctl.runtime.time_scale import scaled
 
 
-class CutShort:
+class RetryAfterShutdown:
     """ASGI middleware that replies to a cancelled request with status 503, so the client retries.
 
     During shutdown, uvicorn cancels the requests that outlast the grace period. Without this middleware,
@@ -70,7 +70,14 @@ Without this limit, a progress stream could delay the shutdown for minutes.
 
 __all__ = ["ApiServer", "PeerCheckedProtocol", "Tcp", "bind_socket", "serve"]
 
-TlsContext = Callable[[], ssl.SSLContext]
+TlsContextLoader = Callable[[], ssl.SSLContext]
+
+
+class _BoundSocket(NamedTuple):
+    """A listening socket. `load_tls` is None for the Unix socket, which uses no TLS."""
+
+    listening: socket.socket
+    load_tls: TlsContextLoader | None
 
 
 class _Uvicorn(uvicorn.Server):
@@ -84,17 +91,21 @@ class _Uvicorn(uvicorn.Server):
         self._limits = limits
         self._ready = ready
         self._acceptors: list[Acceptor] = []
-        self.listeners: list[tuple[socket.socket, TlsContext | None]] = []
+        self.bound_sockets: list[_BoundSocket] = []
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         await super().startup(sockets=[])
-        self._acceptors = [Acceptor(self._listener(*listener), self._limits) for listener in self.listeners]
+        self._acceptors = [
+            Acceptor(self._create_listener(bound), self._limits) for bound in self.bound_sockets
+        ]
         for acceptor in self._acceptors:
             acceptor.open()
         self._ready()
 
-    def _listener(self, listening: socket.socket, tls: TlsContext | None) -> Listener:
-        protocol_class = PeerCheckedProtocol if tls is None else BoundedProtocol
+    def _create_listener(self, bound: _BoundSocket) -> Listener:
+        is_unix_socket = bound.load_tls is None
+        protocol_class = PeerCheckedProtocol if is_unix_socket else BoundedProtocol
+        identify_peer = unix_peer if is_unix_socket else tcp_peer
 
         def protocol(peer: Peer) -> BoundedProtocol:
             return protocol_class(
@@ -103,7 +114,7 @@ class _Uvicorn(uvicorn.Server):
                 app_state={"peer": peer, "limits": self._limits},
             )
 
-        return Listener(listening, protocol, unix_peer if tls is None else tcp_peer, tls)
+        return Listener(bound.listening, protocol, identify_peer, bound.load_tls)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         for acceptor in self._acceptors:
@@ -147,16 +158,16 @@ class ApiServer:
         self.path = socket_path
         self.ready = threading.Event()
         self._ready_callback = ready
-        with ExitStack() as bound:
-            listeners: list[tuple[socket.socket, TlsContext]] = []
+        with ExitStack() as close_on_error:
+            tcp_sockets: list[_BoundSocket] = []
             for tcp_config in tcp:
-                listeners += _bind_tcp(tcp_config, bound)
-            self.addresses = [listening.getsockname()[:2] for listening, _ in listeners]
+                tcp_sockets += _bind_tcp(tcp_config, close_on_error)
+            self.addresses = [bound.listening.getsockname()[:2] for bound in tcp_sockets]
             self._socket = bind_socket(socket_path)
-            bound.pop_all()
+            close_on_error.pop_all()
         self._identity = identity(socket_path)
         config = uvicorn.Config(
-            CutShort(app),
+            RetryAfterShutdown(app),
             http=PeerCheckedProtocol,
             loop="asyncio",
             ws="none",
@@ -168,7 +179,7 @@ class ApiServer:
             timeout_graceful_shutdown=SHUTDOWN_TIMEOUT,
         )
         self._server = _Uvicorn(config, limits or ApiLimits(), self._on_ready)
-        self._server.listeners = [(self._socket, None), *listeners]
+        self._server.bound_sockets = [_BoundSocket(self._socket, load_tls=None), *tcp_sockets]
 
     def run(self) -> None:
         """Serve requests until `stop()` is called, and then remove the socket file."""
@@ -190,18 +201,21 @@ class ApiServer:
 
     def close(self) -> None:
         """Close the listeners, and remove the socket file unless another server has replaced the file."""
-        for listening, _ in self._server.listeners:
-            listening.close()
+        for bound in self._server.bound_sockets:
+            bound.listening.close()
         with locked(self.path.parent):
             if identity(self.path) == self._identity:
                 self.path.unlink()
 
 
-def _bind_tcp(tcp: Tcp, bound: ExitStack) -> Iterator[tuple[socket.socket, TlsContext]]:
-    context = tcp.files.fresh()
+def _bind_tcp(tcp: Tcp, close_on_error: ExitStack) -> list[_BoundSocket]:
+    load_tls = tcp.files.fresh()
+    sockets = []
     for address in tcp.addresses:
-        context()  # Load the TLS files now, so that an invalid file is reported before the bind.
-        yield bound.enter_context(bind_tcp(address, tcp.files.setting)), context
+        load_tls()  # Load the TLS files now, so that an invalid file is reported before the bind.
+        listening = close_on_error.enter_context(bind_tcp(address, tcp.files.setting))
+        sockets.append(_BoundSocket(listening, load_tls))
+    return sockets
 
 
 def serve(

@@ -167,7 +167,8 @@ def _bind(listener: socket.socket, address: str, port: int, setting: str) -> Non
     except OSError as error:
         if error.errno != errno.EADDRNOTAVAIL:
             raise
-        listener.setsockopt(*FREEBIND[listener.family], 1)
+        level, option = FREEBIND[listener.family]
+        listener.setsockopt(level, option, 1)
         listener.bind((address, port))
         LOG.warning(
             (
@@ -202,6 +203,7 @@ def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.Addres
 def peer_address(text: str) -> str:
     """Validate the `peer_listen` setting, and return it as 'ADDRESS:PORT'.
 
+    A plain IP address gets the default port.
     Other hosts connect to this address, so wildcard addresses and port 0 raise UserError.
     """
     try:

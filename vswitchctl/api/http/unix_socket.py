@@ -94,8 +94,8 @@ def _listen(path: Path) -> socket.socket:
 def peer_uid(connection: Any) -> int:
     """Return the user ID of the process that connected to the socket. See SO_PEERCRED in unix(7)."""
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
-    uid: int = UCRED.unpack(credentials)[1]
-    return uid
+    _pid, uid, _gid = UCRED.unpack(credentials)
+    return int(uid)
 
 
 def unix_peer(connection: socket.socket) -> Peer:

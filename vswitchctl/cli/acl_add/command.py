@@ -107,8 +107,8 @@ def add(
         peer = find_peer(client, stored.topology, peer_text)
         rule = _build_rule({**fields, "direction": direction, peer_key: peer})
         change, number = insert_rule(stored, name, rule, position)
-        is_first = all(other.direction != direction for other in stored.topology.acls[name])
-        if is_first:
+        is_first_of_direction = all(other.direction != direction for other in stored.topology.acls[name])
+        if is_first_of_direction:
             traffic = f"{direction}bound"
             warning_line(
                 f"ACL {name} has no {traffic} rule yet. An interface with an {traffic} rule denies all "
@@ -117,7 +117,7 @@ def add(
         if dry_run:
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
         plan = None
-        if is_first:
+        if is_first_of_direction:
             plan = plan_policy_change(client, stored, change)
             show_plan(plan, err=json, verbose=verbose)
             require_consent("Add the rule?", yes)

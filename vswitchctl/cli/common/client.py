@@ -343,7 +343,8 @@ class Client(Transport):
         Yield a dictionary that maps each unreachable host to its error message.
         """
         command_errors = self._missing
-        self._missing = block_errors = dict[str, str]()
+        block_errors: dict[str, str] = {}
+        self._missing = block_errors
         try:
             yield block_errors
         finally:

@@ -162,8 +162,21 @@ def apply_client(ctx: typer.Context) -> Client:
 
 
 FREE_TEXT_SETTINGS: Final = frozenset(
-    {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
-    | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
+    {
+        "run_dir",
+        "state_dir",
+        "api_socket",
+        "api_listen",
+        "pki_dir",
+        "api_cert",
+        "api_key",
+        "peer_listen",
+        "host",
+        "ovs_remote",
+        "ovs_rundir",
+        "system_ovs_rundir",
+        "libvirt_uris",
+    }
 )
 """The settings that accept any string and need no validation.
 
@@ -178,18 +191,21 @@ def _socket_without_validation(options: Invocation) -> Path | None:
     """
     from vswitchctl import config_file
 
+    is_remote = options.url and options.socket is None
+    if options.json or options.host or is_remote:
+        return None
     prefix = config_file.PREFIX.lower()
+    # Besides free text, the client's own settings and VSWITCHCTL_CONFIG need no validation.
     unchecked_names = {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
-    variables = [
-        (name.lower().removeprefix(prefix), text)
-        for name, text in os.environ.items()
-        if name.lower().startswith(prefix)
-    ]
-    if options.json or options.host or (options.url and options.socket is None):
-        return None
-    if not unchecked_names.issuperset(name for name, _ in variables):
-        return None
-    values = {name: text for name, text in variables if text}
+    values: dict[str, str] = {}
+    for variable, text in os.environ.items():
+        if not variable.lower().startswith(prefix):
+            continue
+        name = variable.lower().removeprefix(prefix)
+        if name not in unchecked_names:
+            return None
+        if text:
+            values[name] = text
     run_dir = values.get("run_dir", "/run/vswitchctl")
     return options.socket or Path(values.get("api_socket", f"{run_dir}/api.sock"))
 

@@ -170,7 +170,7 @@ def warning_line(message: str) -> None:
 
 
 def warn_of_missing_hosts(reasons: Mapping[str, str]) -> None:
-    """Print a warning for each host whose data is missing from the result."""
+    """Print a warning for each host whose data is missing from the result. '*' means all other hosts."""
     for name, reason in reasons.items():
         missing = "other hosts" if name == "*" else f"host {name}"
         warning_line(f"the result contains no data from {missing}: {reason}")

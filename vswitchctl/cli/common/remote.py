@@ -49,7 +49,8 @@ class Remote:
     def host_and_port(self) -> tuple[str, int]:
         """Return the address to connect to. Raise UserError if the URL is invalid."""
         parts = urlsplit(self.checked_url())
-        return parts.hostname or "", HTTPS_PORT if parts.port is None else parts.port
+        port = HTTPS_PORT if parts.port is None else parts.port
+        return parts.hostname or "", port
 
     def token(self) -> str:
         """Read the API token from the token file.

@@ -272,7 +272,9 @@ def _precondition_headers(generation: int | None) -> dict[str, str]:
     """
     if generation is None:
         return {}
-    return {"If-Match": f'"{generation}"'} if generation else {"If-None-Match": "*"}
+    if generation == 0:
+        return {"If-None-Match": "*"}
+    return {"If-Match": f'"{generation}"'}
 
 
 def _retry_delay(response: Response, deadline: float) -> float | None:
