@@ -28,7 +28,8 @@ class Translation(NamedTuple):
     """A NAT translation that was applied to a traced packet.
 
     `side` is 'src' for source NAT and 'dst' for destination NAT. `before` and `after` are (IP address,
-    transport port) pairs. `is_new` is true if the packet opens a connection.
+    transport port) pairs. `is_new` is true if the packet opens a connection. `step` is the index of the
+    translating step in the walk, or -1 until the translation is added to a walk.
     """
 
     zone: int
@@ -76,7 +77,8 @@ def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) 
         return None
     side, address, port = nat_action.groups()
     before = _address_and_port(fields, side)
-    return Translation(zone, side, before, (address, port or before[1]), is_new=True)
+    _, original_port = before
+    return Translation(zone, side, before, after=(address, port or original_port), is_new=True)
 
 
 def reply_translation(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:
@@ -97,8 +99,10 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 
     Return None if the line describes another connection or has no translation.
     """
-    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in PROTOCOLS_WITH_PORTS):
-        return None
+    for protocol in PROTOCOLS_WITH_PORTS:
+        packet_uses_protocol = f"{protocol}_dst" in fields
+        if packet_uses_protocol and not line.startswith(f"{protocol},"):
+            return None
     ends_by_direction = {}
     for direction, sender, receiver, sender_port, receiver_port in _SIDE.findall(line):
         ends_by_direction[direction] = (sender, sender_port), (receiver, receiver_port)

@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.tracing.walk import NO_STEP, Walk
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
@@ -76,14 +76,15 @@ class Judge(FlowOrigins):
     def judge(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
         """Decide whether a traced packet has reached its destination, and explain the result.
 
-        `to` is the destination's name for display.
+        `to` is the destination's name for display. An *end* is the name of a sender or a receiver.
         """
         reached_ends = walk.reached.keys()
         other_ends = reached_ends - {source.end, source.via}
         reached = other_ends if goal.anything else (reached_ends & goal.wanted)
         # On a bridge with a user's controller, the trace cannot tell what happens next.
         handed_over = reached_ends & self.names.controlled
-        if handed_over and reached <= handed_over:
+        is_delivered_without_controller = bool(reached - handed_over)
+        if handed_over and not is_delivered_without_controller:
             bridge = min(handed_over)
             sentence = f"the packet reaches bridge {bridge}, whose controller decides where it goes"
             return Decision("unknown", sentence, walk.reached[bridge])
@@ -102,16 +103,19 @@ class Judge(FlowOrigins):
         if source.end in walk.reached or (source.via and source.via in walk.reached):
             receiver = source.end if source.end in walk.reached else source.via
             step = walk.reached[receiver]
-            if not goal.end:
+            expects_endpoint = goal.end
+            if not expects_endpoint:
                 return Decision("answered", f"the switch itself replies to {source.end}", step)
             return Decision(
                 "elsewhere", f"the packet returns to its source {source.end}, and does not reach {to}", step
             )
-        prefix = (
-            f"destination {to} is in {goal.apart}, and no route leads to that network: " if goal.apart else ""
-        )
-        if walk.ends:
-            last = max(walk.ends, key=lambda number: _rank_drop(walk.steps[number]))
+        isolated_network = goal.apart
+        prefix = ""
+        if isolated_network:
+            prefix = f"destination {to} is in {isolated_network}, and no route leads to that network: "
+        dropping_steps = walk.ends
+        if dropping_steps:
+            last = max(dropping_steps, key=lambda number: _rank_drop(walk.steps[number]))
             bridge = walk.steps[last].bridge
             if bridge not in self.names.bridges:
                 sentence = f"dropped on bridge {bridge}, which vswitchctl does not manage"
@@ -150,7 +154,8 @@ class Judge(FlowOrigins):
             loss = losses_by_end[min(wanted_but_lost or losses_by_end)]
         else:
             # The flows stop the packet too, but a fault may come before the deciding step.
-            loss = losses.before_step(-1 if without_faults.decided is None else without_faults.decided)
+            deciding_step = NO_STEP if without_faults.decided is None else without_faults.decided
+            loss = losses.before_step(deciding_step)
         return without_faults if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
 
     def _allowed(self, walk: Walk, step: int, sentence: str) -> Decision:
@@ -160,7 +165,8 @@ class Judge(FlowOrigins):
         """
         for translation in walk.translations:
             cause = self.owner(walk.steps[translation.step])
-            sentence += f", {translation.text}" + (self.line(*cause) if cause else "")
+            file_and_line = self.line(*cause) if cause else ""
+            sentence += f", {translation.text}{file_and_line}"
         denials = list(describe_audited_denials(self, walk, step))
         if denials:
             return Decision("delivered", with_unresolved("; ".join([sentence, *denials]), walk), None)
@@ -238,13 +244,14 @@ def describe_unfollowed(walk: Walk) -> str:
 
 def _describe_delivery(walk: Walk, source: Sender, reached: Set[str], to: str, goal: Destination) -> str:
     """Say which receivers a delivered packet reaches."""
-    if goal.floating and walk.unresolved:  # The gateway does not know yet which endpoint has the virtual IP.
+    virtual_ip = goal.floating
+    if virtual_ip and walk.unresolved:  # The gateway does not know yet which endpoint has the virtual IP.
         return f"{source.end} can reach {' or '.join(sorted(reached))}"
-    if goal.floating:
+    if virtual_ip:
         return (
             f"the packet from {describe_endpoint(source.end)} reaches "
             f"endpoint {_format_endpoints(reached)}, and that endpoint "
-            f"currently has virtual IP {goal.floating}"
+            f"currently has virtual IP {virtual_ip}"
         )
     target = _format_endpoints(reached) if goal.anything else to
     return f"{describe_endpoint(source.end)} reaches {target}"

@@ -11,6 +11,9 @@ from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.trace_text import Output, TraceStep
 
+NO_STEP = -1
+"""The index that stands for no step, such as the parent of the first step."""
+
 
 class ConntrackLookup(NamedTuple):
     """The zone, the ct_state and the ct_mark of one conntrack lookup.
@@ -51,11 +54,16 @@ class Walk:
 
     Each item of `steps` is one OpenFlow table lookup. The remaining fields refer to a step by its index.
 
-    - `before` gives the parent of each step, or -1 for the first step.
+    - `before` gives the parent of each step, or `NO_STEP` for the first step.
     - `ends` lists the steps at which the packet stops inside a bridge.
     - `reached` maps each receiver to the step that delivered the packet.
     - `arrived` maps each receiver to the headers with which the packet arrives.
     - `asked` lists the conntrack lookups, and `commits` the zones in which the connection is committed.
+    - `zone` is the conntrack zone of a live drop, and `translations` lists the changes made by NAT.
+    - `exits` maps each receiver to the switch ports through which the packet leaves for it.
+    - `outputs` maps a step to the output action that it runs.
+    - `unresolved` describes the neighbours, next hops and virtual IPs whose MAC addresses are not learned.
+    - `mirror_ports` maps a step to the output port of a mirror, at which the switch drops the packet.
     - `crossings` maps the first step on a new bridge to the hop that led there.
     - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
@@ -95,7 +103,10 @@ class Walk:
     def register(self, bits: Bits, step: int) -> int:
         """Return the value that an OpenFlow register has after the given step of the trace."""
         while step >= 0:
-            value = _register_value(bits, (*reversed(self.steps[step].actions), self.steps[step].match))
+            current = self.steps[step]
+            # The last action that writes the register wins. Without one, the match may show the value.
+            latest_first = (*reversed(current.actions), current.match)
+            value = _register_value(bits, latest_first)
             if value is not None:
                 return value
             step = self.before[step]
@@ -116,7 +127,8 @@ def _register_value(bits: Bits, texts: Iterable[str]) -> int | None:
         if bits.field.name not in text:
             continue
         for name, value, mask in _register_uses(text):
-            if name == bits.field.name and mask & bits.mask == bits.mask:
+            covers_all_bits = (mask & bits.mask) == bits.mask
+            if name == bits.field.name and covers_all_bits:
                 return (value & bits.mask) >> bits.offset
     return None
 
@@ -128,7 +140,9 @@ def _register_uses(text: str) -> Iterator[tuple[str, int, int]]:
     for value, mask, name in _SET_FIELD.findall(text):
         yield name, int(value, 0), int(mask or _ALL_BITS, 0)
     for value, name, first, last in _LOAD.findall(text):
+        # The range is written as [FIRST..LAST], as [FIRST] for one bit, or as [] for all 32 bits.
         low = int(first or 0)
         high = int(last or first or 31)
-        mask_of_range = (1 << (high + 1)) - (1 << low)
-        yield name, int(value, 0) << low, mask_of_range
+        bits_up_to_high = (1 << (high + 1)) - 1
+        bits_below_low = (1 << low) - 1
+        yield name, int(value, 0) << low, bits_up_to_high - bits_below_low

@@ -87,6 +87,7 @@ def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> It
 
 
 def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the kind, the text and the entities of each assumption. The entities fill the text's `{}`."""
     nodes = topology.nodes.items()
     yield (
         "uplink",
@@ -158,7 +159,7 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
         [
             Section.NETWORKS.id(name)
             for name in dict.fromkeys(nic.network for nic in topology.endpoints().values() if nic.acls)
-            if all(":" in subnet for subnet in topology.networks[name].subnets)
+            if all(":" in subnet for subnet in topology.networks[name].subnets)  # None of them is IPv4.
         ],
     )
     yield (
@@ -193,6 +194,7 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
 
 
 def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the assumptions about endpoints, in the same form as `_path_assumptions`."""
     interfaces = topology.endpoints().items()
     yield (
         "port-security",

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import cached_property, lru_cache
 from itertools import product
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, single_addresses
 from vswitchctl.diagnostics.verification.assertions.filters import Remote
@@ -35,8 +35,22 @@ _REPLIES: Final = EVERY_SERVICE - _OTHER_PORTS
 """The replies to the test packets, all of which have the same source port."""
 
 
+class _NatUse(NamedTuple):
+    """Outside addresses of an endpoint. `is_primary` is true if they stand for its primary address.
+
+    `entrance_traits` is None for source NAT. For an entrance, it is only compared between endpoints.
+    """
+
+    addresses: Ranges
+    is_primary: bool
+    entrance_traits: Hashable = None
+
+
 class Expectations:
-    """The verdicts on each kind of traffic between the endpoints of a topology, computed on demand."""
+    """The verdicts on each kind of traffic between the endpoints of a topology, computed on demand.
+
+    The parameters `source` and `to` are names of endpoints if they are strings, or else indexes in `classes`.
+    """
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
         self.topology = topology
@@ -45,6 +59,7 @@ class Expectations:
         work.lift_limit()
         self.site = Site(topology, work, replies=_REPLIES)
         self.endpoints: Mapping[str, Endpoint] = {one.end: one for one in _list_endpoints(self.site)}
+        # `pair(source, to)` returns the predictions for two endpoints, and remembers only the latest pair.
         self.pair = lru_cache(maxsize=1)(self._build_pair)
         self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
 
@@ -57,7 +72,7 @@ class Expectations:
         nat_uses = _outer_addresses(self.topology, self.endpoints.values())
         in_use = [endpoint.station.addresses | endpoint.link_local for endpoint in self.endpoints.values()]
         for uses in nat_uses.values():
-            in_use += (addresses for addresses, _ in uses)
+            in_use += (use.addresses for use in uses)
         signatures = self._address_signatures(Ranges.union(in_use))
 
         def signature_of(addresses: Ranges) -> frozenset[Hashable]:
@@ -67,6 +82,10 @@ class Expectations:
         for endpoint in self.endpoints.values():
             station = endpoint.station
             secondary = station.addresses - endpoint.primary
+            nat_traits = frozenset(
+                (signature_of(use.addresses), use.is_primary, use.entrance_traits)
+                for use in nat_uses[endpoint.end]
+            )
             # The verdicts of an endpoint depend on nothing but these values.
             traits = (
                 station.port,
@@ -76,7 +95,7 @@ class Expectations:
                 signature_of(endpoint.primary),
                 signature_of(secondary),
                 signature_of(endpoint.link_local),
-                frozenset((signature_of(addresses), use) for addresses, use in nat_uses[endpoint.end]),
+                nat_traits,
             )
             members[traits].append(endpoint)
         return tuple(members.values())
@@ -161,9 +180,7 @@ def _list_endpoints(site: Site) -> Iterator[Endpoint]:
         )
 
 
-def _outer_addresses(
-    topology: Topology, endpoints: Iterable[Endpoint]
-) -> Mapping[str, list[tuple[Ranges, Hashable]]]:
+def _outer_addresses(topology: Topology, endpoints: Iterable[Endpoint]) -> Mapping[str, list[_NatUse]]:
     """Return the NAT addresses of each endpoint, each with what else the model knows about its use."""
     pools: dict[str, Ranges] = {}
     entrances_to = defaultdict[tuple[str, int], list[Entrance]](list)
@@ -173,7 +190,7 @@ def _outer_addresses(
             if entrance.target:
                 target_address = entrance.target.edges[0]
                 entrances_to[network, target_address].append(entrance)
-    uses = defaultdict[str, list[tuple[Ranges, Hashable]]](list)
+    uses = defaultdict[str, list[_NatUse]](list)
     for endpoint in endpoints:
         pool = pools.get(endpoint.network, NOTHING)
         for address in (endpoint.station.addresses & VERSIONS[4]).numbers():
@@ -181,17 +198,18 @@ def _outer_addresses(
             if pool:
                 first, stop = pool.edges
                 paired = Range(first, stop - 1).paired_address(address)
-                uses[endpoint.end].append((Ranges.one(paired), is_primary))
+                uses[endpoint.end].append(_NatUse(Ranges.one(paired), is_primary))
             for entrance in entrances_to.get((endpoint.network, address), ()):
-                use = entrance.services, entrance.port, entrance.is_on_host, is_primary
-                uses[endpoint.end].append((entrance.addresses, use))
+                entrance_traits = entrance.services, entrance.port, entrance.is_on_host
+                uses[endpoint.end].append(_NatUse(entrance.addresses, is_primary, entrance_traits))
     return uses
 
 
 def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
     """Return the endpoints that match a name, or raise NotFound if there are none.
 
-    The name can refer to an endpoint, a node, a network, a tenant or a VM (`NETWORK/DOMAIN`).
+    The name can refer to an endpoint, a node, a network, a tenant or a VM (`NETWORK/DOMAIN`). `implied` has
+    the expectations of the topology to search.
     """
     ends = implied.endpoints
     if text is None:

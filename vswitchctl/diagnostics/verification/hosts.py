@@ -64,7 +64,8 @@ class Switches:
         # Any one node of a host is enough to load that host.
         node_by_host = {place: node for node, place in self._host_by_node.items()}
         with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
-            list(threads.map(partial(self._load_host, stored), node_by_host, node_by_host.values()))
+            load_host = partial(self._load_host, stored)
+            list(threads.map(load_host, node_by_host.keys(), node_by_host.values()))
         names = hosts.names
         unavailable_nodes = {node for node, place in self._host_by_node.items() if place in self._unavailable}
         bridges = {name: spec for name, spec in names.bridges.items() if name not in unavailable_nodes}
@@ -101,7 +102,8 @@ class Switches:
         Raise Unreachable if the local switch does not reply.
         """
         indexes_by_host = defaultdict[str, list[int]](list)
-        for index, (_, bridge, *_) in enumerate(commands):
+        for index, command in enumerate(commands):
+            _name, bridge, *_arguments = command
             indexes_by_host[self._hosts.host_of(bridge)].append(index)
         with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
             batches = [[commands[index] for index in indexes] for indexes in indexes_by_host.values()]

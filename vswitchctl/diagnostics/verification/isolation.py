@@ -84,11 +84,14 @@ class Isolation:
                 continue
             reached_tenant = self.stored.topology.networks[network].tenant
             pair = sender.tenant, reached_tenant
-            is_connected = self._connecting_routers(sender.network, network) or (
-                walk.translations and _OuterWay(*pair, is_certain=True) in self._outer_routers
-            )
+            shares_router = bool(self._connecting_routers(sender.network, network))
+            is_connected = shares_router or self._is_declared_nat_path(pair, walk)
             if reached_tenant != sender.tenant and not is_connected:
                 self._counterexamples.setdefault(pair, self._counterexample(source, reached, packet, walk))
+
+    def _is_declared_nat_path(self, pair: TenantPair, walk: Walk) -> bool:
+        """Check whether a packet passed NAT between tenants that the outside of a router surely connects."""
+        return bool(walk.translations) and _OuterWay(*pair, is_certain=True) in self._outer_routers
 
     def lose(self, source: str) -> None:
         """Record that a packet could not be traced to its end."""
@@ -123,12 +126,14 @@ class Isolation:
             routes = a.party.routes
             may_leave = a.network in routers or routes.by_gateway or routes.by_others
             for way in pair.ways:
-                is_outer = (may_leave if way.is_relayed else way.targets) and is_linked(a.party, b.party, way)
-                if is_outer and any(passages(a.party, b.party, way)):
-                    for tenant, other in permutations((a.tenant, b.tenant)):
-                        routers_by_way.setdefault(_OuterWay(tenant, other, way.is_certain), set()).update(
-                            names
-                        )
+                passes_outside = may_leave if way.is_relayed else way.targets
+                if not passes_outside or not is_linked(a.party, b.party, way):
+                    continue
+                if any(passages(a.party, b.party, way)):
+                    # The packet goes from one tenant to the other, and its reply goes back.
+                    for tenant, other in ((a.tenant, b.tenant), (b.tenant, a.tenant)):
+                        outer_way = _OuterWay(tenant, other, way.is_certain)
+                        routers_by_way.setdefault(outer_way, set()).update(names)
         return routers_by_way
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
@@ -174,27 +179,33 @@ class Isolation:
         return f"{source.summary} ({line})" if line else source.summary
 
     def _view(
-        self, tenant: str, other_tenant: str, exposed: int, mirrors: Sequence[str] = (), unknown: str = ""
+        self, tenant: str, other_tenant: str, exposed: int, copies: Sequence[str] = (), unknown: str = ""
     ) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
             name
             for name, router in self.stored.topology.routers.items()
             if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
-        ] or sorted(self._outer_routers.get(_OuterWay(tenant, other_tenant, is_certain=True), ()))
+        ]
+        if not routers:
+            routers = sorted(self._outer_routers.get(_OuterWay(tenant, other_tenant, is_certain=True), ()))
         if _OuterWay(tenant, other_tenant, is_certain=False) in self._outer_routers:
             unknown = unknown or UNDECIDED_WAY
         counterexample = self._counterexamples.get((tenant, other_tenant))
         has_endpoints = any(endpoint.tenant == tenant for endpoint in self.expectations.endpoints.values())
-        followed = self._traced_counts.get(tenant, 0)
-        unfollowed = self._incomplete_counts.get(tenant, 0)
-        is_proven = (followed or not has_endpoints) and not (unfollowed or exposed or unknown)
-        status: Literal["holds", "declared", "false", "unproven"] = "holds" if is_proven else "unproven"
+        traced = self._traced_counts.get(tenant, 0)
+        incomplete = self._incomplete_counts.get(tenant, 0)
+        is_proven = (traced or not has_endpoints) and not (incomplete or exposed or unknown)
+        status: Literal["holds", "declared", "false", "unproven"]
         if counterexample:
             status = "false"
         # A mirror permits only copies, so the isolation of all other traffic still needs proof.
-        elif routers or (mirrors and is_proven):
+        elif routers or (copies and is_proven):
             status = "declared"
+        elif is_proven:
+            status = "holds"
+        else:
+            status = "unproven"
         return IsolationView(
             tenant=tenant,
             other=other_tenant,
@@ -202,10 +213,10 @@ class Isolation:
             reason=unknown if status == "unproven" else "",
             routers=tuple(routers),
             line=line_of(self.stored, Section.ROUTERS.id(routers[0])) if routers else None,
-            mirrors=tuple(mirrors),
-            traces=followed,
+            mirrors=tuple(copies),
+            traces=traced,
             pairs=len(self._tested_endpoints.get((tenant, other_tenant), ())),
-            lost=unfollowed,
+            lost=incomplete,
             counterexample=counterexample,
             exposed=exposed,
         )

@@ -81,6 +81,13 @@ class NatPath(NamedTuple):
         return range_text(self.addresses)
 
 
+class _OpenPeers(NamedTuple):
+    """Outside addresses, and the services that the rules allow for them."""
+
+    addresses: Ranges
+    services: Ranges
+
+
 def _traffic_of(service: int) -> Traffic:
     packet = Packet.of(service)
     name = packet.name.lower() if packet.has_port else "icmp"
@@ -128,6 +135,7 @@ class _Outside:
         next_hop = single_addresses([routes_to_outside(topology, declared, version)[0].via])
         self._next_hop = next_hop if version == 4 and router.exit is None else NOTHING
         self._preferred_peers = (self._next_hop, single_addresses([INTERNET[version]]), *EXAMPLES)
+        # Clients send the incoming test packets, and servers receive the outgoing ones.
         self._clients = _find_clients(topology, router) | self._next_hop
         self._servers = (self._clients - subnets(topology.networks[router.outside].subnets)) | self._next_hop
         self._floating_rules = {
@@ -139,6 +147,7 @@ class _Outside:
             for number in range(1, len(declared.forwards) + 1)
         }
         self._forwards = declared.forwards
+        # An exit host replaces all addresses except these with its own.
         self._public = subnets(router.exit.public) if router.exit else EVERY_ADDRESS
 
     def list_paths(self, endpoints: Iterable[Endpoint]) -> Iterator[NatPath]:
@@ -147,11 +156,13 @@ class _Outside:
             candidates = endpoint.station.addresses & routed
             if not candidates:
                 continue
+            # Prefer an address that is both primary and global, then a global one, and then a primary one.
             address = Ranges.one(candidates.choose(endpoint.primary & _GLOBAL, _GLOBAL, endpoint.primary))
-            # One way out is enough.
             outgoing = list(self._list_outgoing(endpoint, address))
             to_next_hop = [path for path in outgoing if single_addresses([path.peer]) == self._next_hop]
-            yield from (to_next_hop or outgoing)[:1]
+            preferred = to_next_hop or outgoing
+            if preferred:
+                yield preferred[0]  # One way out is enough.
             yield from self._list_incoming(endpoint, address)
 
     def _list_outgoing(self, endpoint: Endpoint, address: Ranges) -> Iterator[NatPath]:
@@ -173,18 +184,22 @@ class _Outside:
         self, endpoint: Endpoint, way: Way, address: Ranges, *, incoming: bool
     ) -> Iterator[NatPath]:
         """Yield the path of a way to or from an endpoint's address, unless the rules drop all its packets."""
-        number = self._forward_numbers.get(way.entity)
-        forward = self._forwards[number - 1] if number else None
+        forward_number = self._forward_numbers.get(way.entity)
+        forward = self._forwards[forward_number - 1] if forward_number else None
         way = way._replace(services=way.services & (WHOLE if forward else _TESTED))
-        services_by_peers = self._list_open_peers(endpoint, way, incoming=incoming)
-        if not services_by_peers:
+        open_peers = self._list_open_peers(endpoint, way, incoming=incoming)
+        if not open_peers:
             return
-        peer = choose_host(Ranges.union(peers for peers, _ in services_by_peers), *self._preferred_peers)
-        open_services = next(allowed for peers, allowed in services_by_peers if peer in peers)
+        peer = choose_host(Ranges.union(peers.addresses for peers in open_peers), *self._preferred_peers)
+        open_services = next(peers.services for peers in open_peers if peer in peers.addresses)
         service = open_services.choose(*_PREFERRED)
-        clients = Ranges.union(peers for peers, allowed in services_by_peers if service in allowed)
+        clients = Ranges.union(peers.addresses for peers in open_peers if service in peers.services)
         outer_addresses = way.destinations if incoming else (way.seen or address)
-        source_rule = SOURCE_RULE if self._version == 4 else 0  # IPv6 is not translated.
+        if forward_number:
+            rule = FORWARD_RULE + forward_number
+        else:
+            source_rule = SOURCE_RULE if self._version == 4 else 0  # IPv6 is not translated.
+            rule = self._floating_rules.get(outer_addresses, source_rule)
         yield NatPath(
             incoming=incoming,
             end=endpoint.end,
@@ -194,20 +209,18 @@ class _Outside:
             peer=address_text(peer),
             traffic=_traffic_of(service),
             service=f"{forward.protocol} {forward.port}" if forward else "",
-            rule=FORWARD_RULE + number if number else self._floating_rules.get(outer_addresses, source_rule),
+            rule=rule,
             clients=clients if forward and forward.affinity == "client" else NOTHING,
             through_host=not outer_addresses & self._public,
         )
 
-    def _list_open_peers(
-        self, endpoint: Endpoint, way: Way, *, incoming: bool
-    ) -> list[tuple[Ranges, Ranges]]:
+    def _list_open_peers(self, endpoint: Endpoint, way: Way, *, incoming: bool) -> list[_OpenPeers]:
         """Return sets of outside addresses, each with the services that the rules allow without a lookup."""
         sender, receiver = (self._party, endpoint.party) if incoming else (endpoint.party, self._party)
         parts = [passage.way for passage in passages(sender, receiver, way) if not passage.needs_lookup]
         if incoming:
-            return [(part.seen or part.sources, part.services) for part in parts]
-        return [(part.destinations, part.services) for part in parts]
+            return [_OpenPeers(part.seen or part.sources, part.services) for part in parts]
+        return [_OpenPeers(part.destinations, part.services) for part in parts]
 
 
 def find_failed_check(path: NatPath, topology: Topology, faults: Sequence[HealthView]) -> HealthView | None:
@@ -215,10 +228,8 @@ def find_failed_check(path: NatPath, topology: Topology, faults: Sequence[Health
     address = str(IPv4Address(inner_address(topology, path.end) or 0))
     for fault in faults:
         for blockage in fault.blocks:
-            is_same_forward = (blockage.nat_router, FORWARD_RULE + blockage.forward) == (
-                path.router,
-                path.rule,
-            )
+            blocked_rule = FORWARD_RULE + blockage.forward
+            is_same_forward = blockage.nat_router == path.router and blocked_rule == path.rule
             if is_same_forward and blockage.target.partition(":")[0] == address:
                 return fault
     return None

@@ -64,8 +64,11 @@ class SentPacket(Packet):
 
 def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> SentPacket:
     """Build the first packet between two primary addresses. `mac` is the MAC address of the next hop."""
-    addresses = [end.addresses(traffic.version)[0] for end in (source, to)] if traffic.version else []
-    return _build_packet(traffic, source.mac, mac, *addresses)
+    if not traffic.version:  # The frame has no IP header.
+        return _build_packet(traffic, source.mac, mac)
+    source_ip = source.addresses(traffic.version)[0]
+    target_ip = to.addresses(traffic.version)[0]
+    return _build_packet(traffic, source.mac, mac, source_ip, target_ip)
 
 
 def packet_on(way: Way, service: int, source: Sender, to: Sender, traffic: Traffic) -> SentPacket:
@@ -92,18 +95,20 @@ def _build_packet(
     fields = {"dl_src": source_mac, "dl_dst": mac}
     if not traffic.version:
         return SentPacket({"dl_type": EXPERIMENTAL_ETHERTYPE, **fields})
-    suffix = "6" if traffic.version == 6 else ""
-    kind = "ipv6" if suffix else "nw"
-    fields |= {f"{kind}_src": source_ip, f"{kind}_dst": target_ip, "nw_ttl": TTL}
+    is_ipv6 = traffic.version == 6
+    address_prefix = "ipv6" if is_ipv6 else "nw"
+    fields |= {f"{address_prefix}_src": source_ip, f"{address_prefix}_dst": target_ip, "nw_ttl": TTL}
+    # A field with an empty value is a bare keyword that names the protocol, such as `tcp` or `tcp6`.
+    keyword_suffix = "6" if is_ipv6 else ""
     if traffic.protocol in (ICMP, ICMPV6):
-        name = "icmpv6_type" if suffix else "icmp_type"
-        return SentPacket({f"icmp{suffix}": "", **fields, name: str(ECHO[traffic.version])})
-    word = PROTOCOL_KEYWORDS.get(traffic.protocol)
-    if word:
-        ports = {f"{word}_src": str(SOURCE_PORT), f"{word}_dst": str(traffic.port)}
-        return SentPacket({f"{word}{suffix}": "", **fields, **ports})
+        type_field = "icmpv6_type" if is_ipv6 else "icmp_type"
+        return SentPacket({f"icmp{keyword_suffix}": "", **fields, type_field: str(ECHO[traffic.version])})
+    keyword = PROTOCOL_KEYWORDS.get(traffic.protocol)
+    if keyword:
+        ports = {f"{keyword}_src": str(SOURCE_PORT), f"{keyword}_dst": str(traffic.port)}
+        return SentPacket({f"{keyword}{keyword_suffix}": "", **fields, **ports})
     return SentPacket(
-        {"ipv6" if suffix else "ip": "", **fields, "nw_proto": str(traffic.protocol)},
+        {"ipv6" if is_ipv6 else "ip": "", **fields, "nw_proto": str(traffic.protocol)},
         other_protocol=str(traffic.protocol),
     )
 
@@ -128,27 +133,28 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
     return replace(packet, fields=fields)
 
 
-def _choose_client(way: NatPath, topology: Topology) -> tuple[str, int]:
-    """Choose a source address and a source port for which a port forward selects the target of `way`.
+def _choose_client(path: NatPath, topology: Topology) -> tuple[str, int]:
+    """Choose a source address and a source port for which a port forward selects the target of `path`.
 
     Raise UserError if no such address is found among the addresses that the target's ACLs allow.
     """
-    if not way.service:
-        return way.peer, SOURCE_PORT
-    router = topology.routers[way.router]
-    targets = (target(topology, router, text) for text in router.forwards[place_in_list(way.rule) - 1].to)
+    if not path.service:
+        return path.peer, SOURCE_PORT
+    router = topology.routers[path.router]
+    targets = (target(topology, router, text) for text in router.forwards[place_in_list(path.rule) - 1].to)
     ends = [resolved.end for resolved in targets if resolved is not None]
     if len(ends) == 1:
-        return way.peer, SOURCE_PORT
+        return path.peer, SOURCE_PORT
     shares = count_shares(len(ends))
-    if not way.clients:
+    if not path.clients:
         # Any client will do, so vary the source port until the port forward selects this target.
-        return way.peer, FIRST_DYNAMIC_PORT ^ port_offset(way.peer, ends.index(way.end), shares)
-    for span in way.clients.pairs():
+        low_bits = port_offset(path.peer, share=ends.index(path.end), shares=shares)
+        return path.peer, FIRST_DYNAMIC_PORT ^ low_bits
+    for span in path.clients.pairs():
         candidates = range(*span)[: ADDRESSES_PER_SHARE * shares]
         for address in map(address_text, candidates):
             selected_end = ends[address_share(address, shares) % len(ends)]
-            if selected_end == way.end:
+            if selected_end == path.end:
                 return address, SOURCE_PORT
     raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
 

@@ -54,15 +54,22 @@ class Prediction(NamedTuple):
     service: int = 0
 
 
+class _TrafficServices(NamedTuple):
+    """The sample of a kind of traffic, and all services of that kind that accept connections."""
+
+    sample: Ranges
+    whole_class: Ranges
+
+
 @cache
-def _services_of(kind: Traffic) -> tuple[Ranges, Ranges]:
-    """Return the sample of a kind of traffic, and all its services that accept connections."""
+def _services_of(kind: Traffic) -> _TrafficServices:
     sample = services(kind.protocol, [kind.port], kind.version) & WHOLE
     pings = services(kind.protocol, (), kind.version) & PINGS & WHOLE
     ports = [f"{max(first, 1)}-{last}" for first, last in kind.ports if last]
     if ports:
-        return sample, services(kind.protocol, ports, kind.version) & WHOLE
-    return pings or sample, pings or sample
+        return _TrafficServices(sample, whole_class=services(kind.protocol, ports, kind.version) & WHOLE)
+    only_service = pings or sample  # ICMP is tested with a ping.
+    return _TrafficServices(sample=only_service, whole_class=only_service)
 
 
 def _without_forged_mac(checkpoint: Checkpoint, appearances: Sequence[Remote]) -> Checkpoint:
@@ -93,12 +100,14 @@ class _Attempt:
         wanted = self.way.before_nat(whole_class if self.way.targets else sample)
         if not wanted:
             return None
-        service = ((wanted & self._passing) or wanted).choose(sample)
+        passing = wanted & self._passing
+        service = (passing or wanted).choose(sample)
         # A packet with a forged source has arrived even if its reply goes astray.
         needs_reply = kind.way is not Addressing.OTHER_ADDRESS
         verdict = self._failure or self._judge(Ranges.one(service), needs_reply=needs_reply)
         if self.way.is_certain:
             return Prediction(verdict._replace(is_relayed=self.way.is_relayed), self.way, service)
+        # A way that may not exist counts only if the packet would arrive on it.
         return Prediction(Verdict(False, Why.UNDECIDED), self.way, service) if verdict.reaches else None
 
     def _judge(self, sent: Ranges, *, needs_reply: bool) -> Verdict:
@@ -118,9 +127,9 @@ class _Attempt:
                 verdicts += [verdict for verdict in at_receiver + at_sender if verdict.back]
             if verdicts:
                 return verdicts[0]
-        for checkpoint, some in ((self._at_receiver, received), (self._at_sender, sent)):
-            bits = checkpoint.rules.split(checkpoint.remote)[0].variants[0]
-            entry = checkpoint.rules.deciding_entry(bits, some)
+        for checkpoint, service in ((self._at_receiver, received), (self._at_sender, sent)):
+            first_piece = checkpoint.rules.split(checkpoint.remote)[0]
+            entry = checkpoint.rules.deciding_entry(first_piece.variants[0], service)
             if entry:
                 return Verdict(True, Why.REACHES).by_rule(entry)
         return Verdict(True, Why.REACHES)
@@ -150,18 +159,24 @@ class Pair:
         """Prefer a packet that arrives, and then a packet that may arrive."""
         if not kind.version:
             return Prediction(self._judge_frame())
-        key = kind.way, kind.version
+        addressing = kind.way
+        key = addressing, kind.version
         if key not in self._attempts:
-            self._attempts[key] = list(self._list_attempts(*key)) if self.ways else []
+            self._attempts[key] = list(self._list_attempts(addressing, kind.version)) if self.ways else []
         found = list(filter(None, (attempt.predict(kind) for attempt in self._attempts[key])))
-        if found:
-            best = max(found, key=lambda one: (one.verdict.reaches, one.verdict.why is Why.UNDECIDED))
-            if best.verdict.reaches and best.way and not kind.way and self._replies_by_next_hop(best.way):
-                return best._replace(verdict=Verdict(False, Why.UNDECIDED, back=True))
-            return best
+        if not found:
+            return self._predict_without_way(kind)
+        best = max(found, key=lambda one: (one.verdict.reaches, one.verdict.why is Why.UNDECIDED))
+        is_direct = addressing == Addressing.DIRECT
+        if best.verdict.reaches and best.way and is_direct and self._replies_by_next_hop(best.way):
+            return best._replace(verdict=Verdict(False, Why.UNDECIDED, back=True))
+        return best
+
+    def _predict_without_way(self, kind: Traffic) -> Prediction:
+        """Say why no way carries a kind of traffic."""
         source = self._a.primary & VERSIONS[kind.version]
         target = self._b.primary & VERSIONS[kind.version]
-        if kind.way or not source or not target:
+        if kind.way != Addressing.DIRECT or not source or not target:
             return Prediction(Verdict(False, Why.ADDRESS))
         routers = router_of(self._site.topology)
         router = routers.get(self._a.network)
@@ -171,7 +186,7 @@ class Pair:
         return Prediction(self._apart)
 
     def _replies_by_next_hop(self, way: Way) -> bool:
-        """Check whether a router leaves its IPv6 replies to a neighbour to an outside next hop."""
+        """Check whether the IPv6 replies go to an outside next hop, and not straight back to the sender."""
         if not way.entity or way.seen or way.is_relayed or way.networks != (self._a.network,):
             return False
         replies = self._site.ways.inside(self._b.party.terminal, self._a.party.terminal)
@@ -196,11 +211,15 @@ class Pair:
                 continue
             if addressing in (Addressing.DIRECT, Addressing.NAT):
                 yield from self._from_primary(way)
-            elif not way.is_certain or way.is_relayed or way.seen or (way.entity and a.network == b.network):
                 continue
-            elif addressing is Addressing.OTHER_ADDRESS:
-                yield from self._with_other_addresses(way) if self._is_linked(way) else ()
-            elif not way.entity:
+            # Other addresses and link-local addresses are tested only on plain ways.
+            is_routed_back = way.entity and a.network == b.network
+            if not way.is_certain or way.is_relayed or way.seen or is_routed_back:
+                continue
+            if addressing is Addressing.OTHER_ADDRESS:
+                if self._is_linked(way):
+                    yield from self._with_other_addresses(way)
+            elif not way.entity:  # Link-local packets pass no router.
                 local = way._replace(sources=a.link_local, destinations=b.link_local)
                 failure = None if self._is_linked(way) else Verdict(False, Why.CUT)
                 yield _Attempt(Course.of(a.party, b.party, local), failure)
@@ -225,16 +244,19 @@ class Pair:
         usable = USABLE_SOURCES - Ranges.union(joining_addresses(self._site.topology).values())
         sources = way.sources & (a.station.addresses | usable)
         targets = way.destinations & b.station.addresses
-        for senders, receivers in (
-            (sources - a.primary, targets),
-            (sources & a.primary, targets - b.primary),
-        ):
-            chosen = _choose_addresses(b.party.inbound, senders, a.station.addresses)
-            for source, target in product(chosen, _choose_addresses(a.party.outbound, receivers, targets)):
+        from_other_sources = (sources - a.primary, targets)
+        to_other_targets = (sources & a.primary, targets - b.primary)
+        for senders, receivers in (from_other_sources, to_other_targets):
+            chosen_sources = _choose_addresses(b.party.inbound, senders, preferred=a.station.addresses)
+            chosen_targets = _choose_addresses(a.party.outbound, receivers, preferred=targets)
+            for source, target in product(chosen_sources, chosen_targets):
                 yield _Attempt(Course.of(a.party, b.party, way.narrowed(source, target)))
 
     def _explain(self, way: Way, *, exists: bool) -> Verdict:
-        """Name the link or the route that the packet or its reply lacks."""
+        """Name the link or the route that the packet or its reply lacks.
+
+        `exists` is false if the model has no such way, so that `way` only holds the two addresses.
+        """
         why = self._check_route(self._a, way.destinations)
         if why:
             return Verdict(False, why, at_source=True)
@@ -248,7 +270,8 @@ class Pair:
         if not names:
             return Verdict(False, Why.NEXT_HOP, at_source=True)
         is_reply = exists and bool(way.entity)
-        return Verdict(False, Why.ROUTER, Section.ROUTERS.id(names[-1 if is_reply else 0]), back=is_reply)
+        router = names[-1] if is_reply else names[0]  # A reply begins at the receiver's router.
+        return Verdict(False, Why.ROUTER, Section.ROUTERS.id(router), back=is_reply)
 
     def _check_route(self, endpoint: Endpoint, addresses: Ranges) -> Why | None:
         routes = endpoint.party.routes
@@ -266,5 +289,5 @@ def _choose_addresses(rules: Filter, addresses: Ranges, preferred: Ranges) -> It
 
 
 def choose_host(addresses: Ranges, *preferred: Ranges) -> int:
-    """Return a preferred address, or else the second one, which is a host's even in a subnet."""
+    """Return a preferred address, or else the second address, since the first may name the subnet itself."""
     return addresses.choose(*preferred, Ranges.one(addresses.edges[0] + 1))

@@ -84,7 +84,8 @@ def observe(
         while True:
             exchange.round(RETRY_INTERVAL)
             observations = Observations(frozenset(exchange.heard))
-            if time.monotonic() - start >= (quiet if complete(observations) else timeout):
+            duration = quiet if complete(observations) else timeout
+            if time.monotonic() - start >= duration:
                 return observations
 
 
@@ -153,8 +154,10 @@ class _Exchange:
 
     def _record_frame(self, end: str, frame: bytes) -> None:
         nonce = frame[_NONCE_OFFSET:_NAME_OFFSET]
-        name = frame[_NAME_OFFSET:]
-        if nonce == self._nonce and (sender := name.split(b"\0")[0].decode()) != end:
+        if nonce != self._nonce:
+            return
+        sender = frame[_NAME_OFFSET:].split(b"\0")[0].decode()
+        if sender != end:
             self.heard.add((sender, end))
 
 

@@ -69,7 +69,10 @@ class ProbeRequest(NamedTuple):
 
 @dataclass
 class ProbeReplies:
-    """The result of each probe: the endpoints that replied, or the error that prevented sending."""
+    """The result of each probe.
+
+    `answered` has the endpoints that replied, and `unasked` has the reason why a probe could not be sent.
+    """
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
@@ -178,14 +181,29 @@ class _Exchange:
             {end for end in ends if split_end(end).node in absent} for ends in questions.values()
         ]
         self._answered_pings: set[int] = set()
-        self._senders: dict[tuple[str, int, int], socket.socket] = {}
-        """The key is the endpoint, the IP version, and either UDP or the ICMP type of an echo request."""
+        # The key of these sockets is the endpoint and the IP version.
+        self._ping_sockets: dict[tuple[str, int], socket.socket] = {}
+        self._udp_sockets: dict[tuple[str, int], socket.socket] = {}
         self._unconnected_sockets: dict[int, socket.socket] = {}
         self._stack = stack
         self._selector = stack.enter_context(selectors.DefaultSelector())
+        targets = {end for ends in questions.values() for end in ends}
+        self._reject_unsupported_requests()
+        self._open_all_sockets(topology, targets, absent)
+
+    def _reject_unsupported_requests(self) -> None:
+        for request in self._requests:
+            if request.traffic.protocol not in PROBE_PROTOCOLS:
+                self.replies.unasked[request] = (
+                    f"the probe cannot send traffic of type '{request.traffic.name}' through a socket"
+                )
+
+    def _open_all_sockets(
+        self, topology: Topology, targets: Collection[str], absent: Collection[str]
+    ) -> None:
+        """Open the sockets of each local endpoint that sends or receives a probe."""
         endpoints = topology.endpoints()
         by_node: dict[str, list[str]] = {}
-        targets = {end for ends in questions.values() for end in ends}
         for end in endpoints:
             node = split_end(end).node
             if (
@@ -194,7 +212,7 @@ class _Exchange:
                 and (end in targets or any(request.source == end for request in self._requests))
             ):
                 by_node.setdefault(node, []).append(end)
-        ports = sorted(
+        services = sorted(
             {
                 _Service(_family(request.traffic), request.traffic.protocol, request.traffic.port)
                 for request in self._requests
@@ -203,22 +221,17 @@ class _Exchange:
         requests_by_source: dict[str, list[int]] = {}
         for number, request in enumerate(self._requests):
             requests_by_source.setdefault(request.source, []).append(number)
-            if request.traffic.protocol not in PROBE_PROTOCOLS:
-                self.replies.unasked[request] = (
-                    f"the probe cannot send traffic of type '{request.traffic.name}' through a socket"
-                )
         with ThreadPoolExecutor(1) as thread:
             # Open the sockets in a temporary thread, so that the caller stays in its network namespace.
             for node, ends in by_node.items():
                 thread.submit(enter, node).result()
                 for end in ends:
-                    socket_factory = _SocketFactory(end, endpoints[end], stack)
-                    thread.submit(
-                        self._open_sockets, socket_factory, ports, requests_by_source.get(end, [])
-                    ).result()
+                    factory = _SocketFactory(end, endpoints[end], self._stack)
+                    request_numbers = requests_by_source.get(end, [])
+                    thread.submit(self._open_sockets, factory, services, request_numbers).result()
 
     def _open_sockets(
-        self, factory: _SocketFactory, ports: list[_Service], request_numbers: list[int]
+        self, factory: _SocketFactory, services: list[_Service], request_numbers: list[int]
     ) -> None:
         """Open the sockets with which an endpoint receives and sends probes.
 
@@ -227,12 +240,12 @@ class _Exchange:
         end = factory.end
         for version in factory.addresses:
             sock = factory.raw(version)
-            self._senders[end, version, ECHO[version]] = sock
+            self._ping_sockets[end, version] = sock
             self._watch(sock, self._read_icmp, end, version)
             udp = factory.bound(version, socket.SOCK_DGRAM, self._source_ports)
-            self._senders[end, version, UDP] = udp
+            self._udp_sockets[end, version] = udp
             self._watch(udp, self._read_udp_replies, end, version)
-        for family, protocol, port in ports:
+        for family, protocol, port in services:
             if family in factory.addresses and protocol in (TCP, UDP):
                 kind = socket.SOCK_STREAM if protocol == TCP else socket.SOCK_DGRAM
                 self._listen(factory, family, kind, port)
@@ -265,7 +278,7 @@ class _Exchange:
             self._watch(sock, self._reply_to_udp, factory.end, version)
 
     def _watch(self, sock: socket.socket, handler: object, end: str, version: int) -> None:
-        self._selector.register(sock, selectors.EVENT_READ, (handler, end, version))
+        self._selector.register(sock, selectors.EVENT_READ, (handler, (end, version)))
 
     def round(self, seconds: float) -> None:
         """Send each request that has no reply yet, and then handle incoming packets for the given time."""
@@ -276,8 +289,8 @@ class _Exchange:
         end_of_round = time.monotonic() + seconds
         while (remaining := end_of_round - time.monotonic()) > 0:
             for key, _ in self._selector.select(remaining):
-                handler, end, version = key.data
-                handler(key.fileobj, end, version)
+                handler, arguments = key.data
+                handler(key.fileobj, *arguments)
 
     def _send(self, number: int, request: ProbeRequest) -> None:
         traffic = request.traffic
@@ -285,9 +298,9 @@ class _Exchange:
         if traffic.protocol == TCP:
             self._connect(number, request)
         elif traffic.protocol == UDP:
-            self._senders[request.source, traffic.version, UDP].sendto(data, (request.address, traffic.port))
+            self._udp_sockets[request.source, traffic.version].sendto(data, (request.address, traffic.port))
         else:
-            sock = self._senders[request.source, traffic.version, ECHO[traffic.version]]
+            sock = self._ping_sockets[request.source, traffic.version]
             sequence = number & 0xFFFF  # The sequence number of a ping has 16 bits.
             sock.sendto(
                 echo_request(traffic.version, self._echo_identifier, sequence, data), (request.address, 0)
@@ -304,15 +317,14 @@ class _Exchange:
         code = sock.connect_ex((request.address, request.traffic.port))
         if code in (0, errno.EINPROGRESS):
             del self._unconnected_sockets[number]
-            # This handler gets the number of the request, where the others get the name of an endpoint.
-            self._selector.register(sock, selectors.EVENT_READ, (self._read_tcp_reply, number, 0))
+            self._selector.register(sock, selectors.EVENT_READ, (self._read_tcp_reply, (number,)))
         elif code not in TRANSIENT_ERRORS:
             self.replies.unasked[request] = (
                 f"endpoint {request.source} cannot connect to address {request.address}: "
                 f"{errno.errorcode[code]}"
             )
 
-    def _read_tcp_reply(self, sock: socket.socket, number: int, _version: int) -> None:
+    def _read_tcp_reply(self, sock: socket.socket, number: int) -> None:
         """Record which endpoint accepted a TCP connection. Record nothing if the connection was refused."""
         try:
             data = sock.recv(2048)

@@ -81,8 +81,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
+from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways
 from vswitchctl.topology.queries.traffic_classes import Way as Addressing
-from vswitchctl.topology.queries.traffic_classes import list_traffic_classes, with_other_ways
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PACKETS_PER_PROGRESS_REPORT = 200
@@ -128,6 +128,8 @@ class VerifyService:
         - `peers` sends requests to the daemons of remote hosts.
         - The callback `whole` returns all topologies of the cluster.
         - The callback `protections` reports on this host's safeguards, such as packet filters.
+
+        The default callbacks return empty results.
         """
         self._flows = flows
         self._loop = loop
@@ -214,7 +216,8 @@ class VerifyService:
 class _Proof:
     """One run of the `verify` command.
 
-    The run traces each test packet, and checks that the packet does not leak to another tenant.
+    The run traces each test packet, and checks that the packet does not leak to another tenant. The
+    `_verify_*` methods record their findings in the run, and return True only to mark that they have ended.
     """
 
     def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, expectations: Expectations) -> None:
@@ -243,6 +246,7 @@ class _Proof:
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
         traces = [self._counted(packet.source, self._verify_pair(packet)) for packet in sample.questions]
         senders = [group[0].end for group in group_by_policy_and_bridge(self._expectations, sources)]
+        # The flooded frames are not part of the sample, so they count as none of its questions.
         traces += [self._counted(end, self._verify_flooding(end), questions=0) for end in senders]
         traces += [
             self._noting_stopped_hosts(_pair_of(path), self._verify_nat_path(path))
@@ -310,20 +314,18 @@ class _Proof:
                 end for end, interface in topology.endpoints().items() if interface.network == outside_network
             }
             arrivals = walk.reached.keys() & {*uplinks, *ends}
-        is_correct = bool(arrivals)
         size = min(self._endpoint_mtu(endpoint), self._mtus[outside_network])
         losses = Losses(self._hosts, ingress, walk, size, ip_version=path.traffic.version)
         lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
         if lost and len(lost) == len(arrivals):
             self.blocked.add(lost[0].fault, *_pair_of(path))
-        if not path.incoming and path.traffic.version == 4:
-            if is_correct and not walk.translations and len(uplinks) > 1:
+        is_correct = bool(arrivals)
+        if is_correct and not path.incoming and path.traffic.version == 4:
+            if not walk.translations and len(uplinks) > 1:
                 raise UserError(
                     "another host on the physical LAN translates the source address of these packets"
                 )
-            translated_ends = (translation.after for translation in walk.translations)
-            nat_addresses = [int(IPv4Address(address)) for address, _port in translated_ends]
-            is_correct = is_correct and any(address in path.addresses for address in nat_addresses)
+            is_correct = _uses_nat_address(walk, path)
         if not is_correct:
             self.differences.append(self._describe_nat_difference(path, walk))
         return True
@@ -451,37 +453,41 @@ class _Proof:
         traffic = self._expectations.traffic[sampled.traffic]
         verdict = self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
         outcome = None
-        if not traffic.way:
-            one_way = is_apart(verdict) or verdict.is_relayed or not traffic.version
-            # For a relayed packet, also try the direct path, so that a leak on it is recorded.
-            next_hops = (
-                [to.mac] if verdict.is_relayed else macs(self._expectations, source, to, traffic, verdict)
+        if verdict.is_relayed:
+            if not traffic.way:
+                # Also try the direct path, so that a leak on it is recorded.
+                packet = first_packet(traffic, source, to, to.mac)
+                yield from self._trace_round_trip(source, to, packet, one_way=True, addressing=traffic.way)
+            packet, way = self._build_predicted_packet(source, to, traffic)
+            outcome = yield from self._trace_through_host(source, to, packet, way)
+        elif traffic.way:
+            packet, _ = self._build_predicted_packet(source, to, traffic)
+            one_way = traffic.way is Addressing.OTHER_ADDRESS
+            outcome = yield from self._trace_round_trip(
+                source, to, packet, one_way=one_way, addressing=traffic.way
             )
-            for mac in next_hops:
+        else:
+            one_way = is_apart(verdict) or not traffic.version
+            for mac in macs(self._expectations, source, to, traffic, verdict):
                 packet = first_packet(traffic, source, to, mac)
                 outcome = yield from self._trace_round_trip(
                     source, to, packet, one_way=one_way, addressing=traffic.way
                 )
                 if outcome.delivered:
                     break
-        if traffic.way or verdict.is_relayed:
-            _, way, service = self._expectations.pair(source.end, to.end).predict(traffic)
-            assert way is not None  # noqa: S101  # The sample omits the verdicts that have no packet.
-            self._refuse_untraceable(way)
-            packet = packet_on(way, service, source, to, traffic)
-            if verdict.is_relayed:
-                outcome = yield from self._trace_through_host(source, to, packet, way)
-            else:
-                one_way = traffic.way is Addressing.OTHER_ADDRESS
-                outcome = yield from self._trace_round_trip(
-                    source, to, packet, one_way=one_way, addressing=traffic.way
-                )
         self._tested_count += 1
         if outcome is not None and outcome.delivered != verdict.reaches:
             self.differences.append(self._describe_difference(sampled, outcome))
         elif outcome is not None and outcome.delivered and outcome.loss is not None:
             self.blocked.add(outcome.loss.fault, sampled.source, sampled.to)
         return True
+
+    def _build_predicted_packet(self, source: Sender, to: Sender, traffic: Traffic) -> tuple[SentPacket, Way]:
+        """Return the packet that the model chose for a kind of traffic, and the way that it takes."""
+        _, way, service = self._expectations.pair(source.end, to.end).predict(traffic)
+        assert way is not None  # noqa: S101  # The sample omits the verdicts that have no packet.
+        self._refuse_untraceable(way)
+        return packet_on(way, service, source, to, traffic), way
 
     def _refuse_untraceable(self, way: Way) -> None:
         """Raise UserError if the path of a packet through NAT is chosen at run time."""
@@ -523,16 +529,17 @@ class _Proof:
         if not forth.delivered or one_way:
             return forth
         arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-        if not source.is_endpoint or not to.is_endpoint:
-            answer = arrived.build_reply(to, to.topology.gateway_mac(to.network))
+        if not source.is_end or not to.is_end:  # One side is an uplink, so the reply passes the gateway.
+            answer = arrived.turned(to, to.topology.gateway_mac(to.network))
         elif forth.walk.translations:  # If NAT changed the request, reply to the translated address.
             answer = arrived.build_reply(
                 to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived)
             )
         else:
             version = packet.ip_version
-            by_gateway = not addressing and self._expectations.by_gateway(to.end, source.end, version)
-            answer = packet.build_reply(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
+            is_direct = addressing == Addressing.DIRECT
+            by_gateway = is_direct and self._expectations.by_gateway(to.end, source.end, version)
+            answer = packet.turned(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
         reply = yield from self._trace_direction(to, source, answer, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
@@ -610,11 +617,8 @@ class _Proof:
         to = expectations.endpoints[sampled.to]
         verdict = expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
         foreign_step = self._find_foreign_step(outcome)
-        by_mirror = not outcome.delivered and outcome.walk.mirror_ports
         sentence = outcome.decision.sentence
-        decided = outcome.decision.decided if foreign_step is None else foreign_step
-        if decided is None and outcome.walk.steps and not by_mirror:
-            decided = len(outcome.walk.steps) - 1
+        decided = _deciding_step(outcome) if foreign_step is None else foreign_step
         hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
         if foreign_step is not None and hop is not None:
             fate = "delivered" if outcome.delivered else "dropped"
@@ -643,6 +647,23 @@ class _Proof:
                 if walk.steps[number].priority is not None and self._judge.owner(walk.steps[number]) is None:
                     return number
         return None
+
+
+def _deciding_step(outcome: _TraceOutcome) -> int | None:
+    """Return the deciding step of a trace, or else its last step, unless a mirror port dropped the packet."""
+    if outcome.decision.decided is not None:
+        return outcome.decision.decided
+    is_dropped_by_mirror = not outcome.delivered and outcome.walk.mirror_ports
+    if is_dropped_by_mirror or not outcome.walk.steps:
+        return None
+    return len(outcome.walk.steps) - 1
+
+
+def _uses_nat_address(walk: Walk, path: NatPath) -> bool:
+    """Check whether a traced IPv4 packet was translated to one of the addresses of a NAT path."""
+    translated = (translation.after for translation in walk.translations)
+    addresses = [int(IPv4Address(address)) for address, _port in translated]
+    return any(address in path.addresses for address in addresses)
 
 
 def _pair_of(path: NatPath) -> tuple[str, str]:

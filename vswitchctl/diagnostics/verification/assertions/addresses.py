@@ -63,8 +63,8 @@ def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
     """Return the addresses that a routing table sends to each target. A repeated prefix is ignored."""
     by_size = defaultdict[int, dict[Ranges, T]](dict)
     for prefix, target in routes:
-        size = prefix.edges[1] - prefix.edges[0]
-        by_size[size].setdefault(prefix, target)
+        start, stop = prefix.edges[:2]
+        by_size[stop - start].setdefault(prefix, target)
     # The smallest prefixes are the longest matches, so they take their addresses first.
     taken = NOTHING
     pieces_by_target = defaultdict[T, list[Ranges]](list)
@@ -72,7 +72,7 @@ def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
         free = EVERY_ADDRESS - taken
         for prefix, target in by_size[size].items():
             pieces_by_target[target].append(prefix & free)
-        taken |= Ranges.union(by_size[size])
+        taken |= Ranges.union(by_size[size].keys())
     return {target: Ranges.union(pieces) for target, pieces in pieces_by_target.items()}
 
 

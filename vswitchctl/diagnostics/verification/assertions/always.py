@@ -84,12 +84,13 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     senders = list(_group_into_sides(site, sending_stations, outer_senders, "out"))
     receivers = list(_group_into_sides(site, receiving_stations, outer_receivers, "in"))
     if not senders or not receivers:
-        return selects_nothing("to" if senders else "from")
+        empty_key = "from" if not senders else "to"
+        return selects_nothing(empty_key)
     is_checked = False
     for sender in senders:
         for receiver in receivers:
             site.work.spend()
-            pair = find_pair(_members(sender, EVERY_ADDRESS), _members(receiver, EVERY_ADDRESS))
+            pair = find_pair(_all_members(sender), _all_members(receiver))
             if pair is not None and not all(station.port.is_uplink for station in pair):
                 is_checked = True
                 broken = next(_failures(site, sender, receiver, wanted, pair), None)
@@ -97,10 +98,25 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
                     return broken
     if not is_checked:
         return NO_PAIR
-    doubt = None if outer_receivers is None else _doubt_about_exit(site, senders, outer_receivers)
-    if doubt is None and outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
-        doubt = _PRIVATE_FORWARD
-    return HOLDS if doubt is None else doubt
+    return _holds_unless_in_doubt(site, senders, receivers, outer_senders, outer_receivers, wanted)
+
+
+def _holds_unless_in_doubt(
+    site: Site,
+    senders: Sequence[_Side],
+    receivers: Sequence[_Side],
+    outer_senders: _Side | None,
+    outer_receivers: _Side | None,
+    wanted: Ranges,
+) -> Outcome:
+    """Return the outcome of an assertion that the model satisfies, but that an exit host may still break."""
+    if outer_receivers is not None:
+        doubt = _doubt_about_exit(site, senders, outer_receivers)
+        if doubt is not None:
+            return doubt
+    if outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
+        return _PRIVATE_FORWARD
+    return HOLDS
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -134,26 +150,35 @@ def _networks_with_exit(site: Site, sides: Sequence[_Side]) -> list[str]:
 def _select(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
     """Return the selected endpoints with their selected addresses, and the selected part of the outside."""
     labels, addresses = site.resolve(selector)
+    return _select_endpoints(site, labels, addresses), _select_outside(site, labels, addresses)
+
+
+def _select_endpoints(site: Site, labels: Sequence[Label], addresses: Ranges) -> dict[Station, Ranges]:
+    """Return the selected addresses of each endpoint. A name selects only the primary addresses."""
+    selects_everything = addresses == EVERY_ADDRESS
     named = []
     for label in labels:
         if label != OUTSIDE:
             named += _stations_with_label(site, label)
-    if addresses == EVERY_ADDRESS:
+    if selects_everything:
         named = [station for station in site.stations if _is_endpoint(station)]
     stations = {}
     for station in named:
         stations[station] = attachment_of(station, site.attachments).primary if station.addresses else NOTHING
-    if addresses and addresses != EVERY_ADDRESS:
+    if addresses and not selects_everything:
         site.work.spend(len(site.stations) // 8)
         for station in site.stations:
             selected = station.addresses & addresses
             if selected:
                 stations[station] = stations.get(station, NOTHING) | selected
+    return stations
+
+
+def _select_outside(site: Site, labels: Sequence[Label], addresses: Ranges) -> _Side | None:
     is_internet = OUTSIDE in labels or addresses == EVERY_ADDRESS
     outer = internet(site.topology) if is_internet else addresses & undeclared_addresses(site.topology)
     uplinks = list(site.merge(site.uplinks if outer else (), "in"))
-    outer_side = _Side(outer, uplinks, is_internet) if uplinks else None
-    return stations, outer_side
+    return _Side(outer, uplinks, is_internet) if uplinks else None
 
 
 def _is_endpoint(station: Station) -> bool:
@@ -164,7 +189,8 @@ def _is_endpoint(station: Station) -> bool:
 def _stations_with_label(site: Site, label: Label) -> list[Station]:
     found = [station for station in site.labelled(label) if label in station.labels]
     # The name of a declared VM means that VM, and not another VM that might take the same name.
-    declared = [station for station in found if label[0] == "interface" and not station.is_stand_in]
+    kind, _ = label
+    declared = [station for station in found if kind == "interface" and not station.is_stand_in]
     return declared or list(filter(_is_endpoint, found))
 
 
@@ -193,11 +219,15 @@ def _group_into_sides(
         yield outside
 
 
+def _all_members(side: _Side) -> Iterator[Station]:
+    return (member for party in side.parties for member in party.members)
+
+
 def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
     """Yield the stations of a side that can use one of the addresses. An uplink can use any."""
-    members = (member for party in side.parties for member in party.members)
-    is_any = addresses == EVERY_ADDRESS
-    return (member for member in members if is_any or member.port.is_uplink or member.addresses & addresses)
+    if addresses == EVERY_ADDRESS:  # This also selects the stations that have no address.
+        return _all_members(side)
+    return (member for member in _all_members(side) if member.port.is_uplink or member.addresses & addresses)
 
 
 def _failures(
@@ -257,10 +287,28 @@ def _failure(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, St
 
 
 def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
+    sending, receiving = pair
     return Outcome(
         "undecided",
-        f"{pair[0].name} reaches {pair[1].name} only if an outside system sends the packet back in",
+        f"{sending.name} reaches {receiving.name} only if an outside system sends the packet back in",
         remedy="assert the paths to and from 'outside' instead",
+    )
+
+
+def _example_on_course(asserted: Example, course: Course) -> Example:
+    """Describe an asserted packet as it travels on a course, with that course's uplinks and NAT."""
+    way, at_sender, at_receiver = course
+    source = asserted.source
+    seen_source = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
+    uses_nat = bool(way.seen or way.targets)
+    return Example(
+        sender=at_sender.party.members[0] if asserted.sender.port.is_uplink else asserted.sender,
+        receiver=at_receiver.party.members[0] if asserted.receiver.port.is_uplink else asserted.receiver,
+        source=source,
+        destination=way.destinations.edges[0],
+        packet=Packet.of(way.services.edges[0]),
+        arrives_as=(seen_source, asserted.destination, asserted.packet.port) if uses_nat else None,
+        is_to_exit_host=way.is_on_host,
     )
 
 
@@ -275,26 +323,17 @@ def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Sta
     )
     remedy = "connect the two, or change the assertion"
     course = next(_list_courses(site, sender, receiver, box), None)
-    if course is not None:  # A way exists, so describe the packet as it travels on that way.
-        way, at_sender, at_receiver = course
-        if sending.port.is_uplink:
-            sending = at_sender.party.members[0]
-        if receiving.port.is_uplink:
-            receiving = at_receiver.party.members[0]
-        sent = Ranges.one(way.services.edges[0])
-        seen_source = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
-        arrives_as = (seen_source, target, example.packet.port) if way.seen or way.targets else None
-        destination = way.destinations.edges[0]
-        packet = Packet.of(sent.edges[0])
-        example = Example(sending, receiving, source, destination, packet, arrives_as, way.is_on_host)
-        causes = [drop.describe(sending) for drop in find_drops(at_sender, sent)]
-        causes += [drop.describe(receiving) for drop in find_drops(at_receiver, box.services)]
+    if course is not None:
+        example = _example_on_course(example, course)
+        sent = Ranges.one(course.way.services.edges[0])
+        causes = [drop.describe(example.sender) for drop in find_drops(course.at_sender, sent)]
+        causes += [drop.describe(example.receiver) for drop in find_drops(course.at_receiver, box.services)]
         if causes:
             cause = causes[0]
         remedy = "allow the connection in the ACLs, or change the assertion" + stand_in_remedy(example)
     return Outcome(
         "broken",
-        f"{sending.name} cannot reach {receiving.name} with {example.text}",
+        f"{example.sender.name} cannot reach {example.receiver.name} with {example.text}",
         (cause,),
         remedy,
         example,

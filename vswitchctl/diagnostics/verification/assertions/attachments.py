@@ -59,8 +59,10 @@ DETACHED: Final = Attachment(NOTHING, Routes(NOTHING, NOTHING, frozenset()))
 def find_attachment(station: Station, known: Mapping[str, Attachment]) -> Attachment | None:
     """Look a station up in the result of `list_attachments`. A NIC that may bypass the switch has none."""
     if station.port.is_uplink:
-        return known[station.node]
-    return known.get(station.port.network if station.is_stand_in else station.name)
+        return known[station.node]  # The node of an uplink station is the ID of its network.
+    if station.is_stand_in:  # All VMs that join a network share one attachment.
+        return known.get(station.port.network)
+    return known.get(station.name)
 
 
 def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachment:
@@ -71,11 +73,11 @@ def attachment_of(station: Station, known: Mapping[str, Attachment]) -> Attachme
 def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
     """Return the attachments of interfaces, of the VMs that join each network, and of its uplinks."""
     links = wires(topology)
-    segments = _build_segment_finder(topology, links)
+    find_segments = _build_segment_finder(topology, links)
 
     @cache
-    def routes(network: str, switch: str, table: tuple[_HostRoute, ...]) -> Routes:
-        return _split_by_next_hop(topology, network, table, segments(network, switch))
+    def build_routes(network: str, switch: str, table: tuple[_HostRoute, ...]) -> Routes:
+        return _split_by_next_hop(topology, network, table, find_segments(network, switch))
 
     # The keys are interface names, network names for joining VMs, and network IDs for uplinks.
     attachments = {}
@@ -84,16 +86,16 @@ def list_attachments(topology: Topology) -> Mapping[str, Attachment]:
             network = station.port.network
             primary = _first_of_each_version(sort_virtual_ips_last(topology, station.name))
             switch = links.attached.get(network, {}).get(station.name, "")
-            station_routes = routes(network, switch, tuple(_host_routes(topology, station)))
+            station_routes = build_routes(network, switch, tuple(_host_routes(topology, station)))
             attachments[station.name] = Attachment(single_addresses(primary), station_routes)
     joining = JoiningBridges(topology)
     for network in joining_addresses(topology):
         bridges = (joining.choose(network, host) for host in topology.hosts or [HOME])
-        segments_by_host = [segments(network, bridge) for bridge in bridges if bridge]
+        segments_by_host = [find_segments(network, bridge) for bridge in bridges if bridge]
         attachments[network] = _joining(topology, network, segments_by_host)
     for network, nodes in uplinks(topology).items():
         switch_by_end = links.attached.get(network, {})
-        reached = (segments(network, switch_by_end.get(node, node)) for node in nodes)
+        reached = (find_segments(network, switch_by_end.get(node, node)) for node in nodes)
         uplink_routes = Routes(
             on_link=EVERY_ADDRESS, by_gateway=EVERY_ADDRESS, segments=frozenset().union(*reached)
         )
@@ -115,13 +117,17 @@ def _build_segment_finder(topology: Topology, links: LinkIndex) -> Callable[[str
         components = sorted(nx.connected_components(build_network_graph(topology, network, links)), key=min)
         return {switch: number for number, component in enumerate(components) for switch in component}
 
+    def find_routing_bridges(switch: str) -> list[str]:
+        """Return the switch itself, or the nearest bridges if it is a Linux bridge, which does not route."""
+        if switch not in linux_bridges:
+            return [switch]
+        nearest = nx.node_boundary(switches, nx.node_connected_component(linux_bridges, switch))
+        return [name for name in nearest if isinstance(topology.nodes[name], Bridge)]
+
     @cache
-    def segments(network: str, switch: str) -> Segments:
+    def find_segments(network: str, switch: str) -> Segments:
         router = topology.routers.get(router_of(topology).get(network, ""))
-        routing_bridges = [switch]
-        if switch in linux_bridges:  # A Linux bridge does not route, but the nearest other bridges do.
-            nearest = nx.node_boundary(switches, nx.node_connected_component(linux_bridges, switch))
-            routing_bridges = [name for name in nearest if isinstance(topology.nodes[name], Bridge)]
+        routing_bridges = find_routing_bridges(switch)
         # A packet enters its own network at the switch, and the router's other networks at those bridges.
         entries = [(network, switch)]
         if router:
@@ -132,7 +138,7 @@ def _build_segment_finder(topology: Topology, links: LinkIndex) -> Callable[[str
             (name, part_by_switch(name)[bridge]) for name, bridge in entries if bridge in part_by_switch(name)
         )
 
-    return segments
+    return find_segments
 
 
 def _first_of_each_version(texts: Iterable[str]) -> Iterable[str]:
@@ -158,9 +164,9 @@ def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
             if any(via in subnet for subnet in own_subnets):
                 yield VERSIONS[gateway.version], via
         return
-    for name, to, hop in default_gateways(topology, node):
-        if name == nic:
-            yield subnets([to]), parse_address(hop)
+    for interface_name, prefix, next_hop in default_gateways(topology, node):
+        if interface_name == nic:
+            yield subnets([prefix]), parse_address(next_hop)
     for route in node.routes:
         via = parse_address(route.via)
         # If several interfaces lead to the next hop, the kernel uses the first interface.
@@ -177,7 +183,8 @@ def _split_by_next_hop(
     on_link = by_hop.pop(None, NOTHING)
     by_gateway = NOTHING
     for via, destinations in by_hop.items():
-        if via is None or via in gateways:
+        assert via is not None  # noqa: S101  # The routes on the link were removed above.
+        if via in gateways:
             by_gateway |= destinations
             continue
         # The next hop is another station, whose own addresses are as good as on the link.

@@ -42,14 +42,16 @@ def decide_assertions(topology: Topology) -> Mapping[PlacedAssertion, Outcome]:
 
 @derived(*GRAPH, "groups", "acls", "expect")
 def _decide(topology: Topology) -> Mapping[PlacedAssertion, Outcome]:
+    # Each assertion keeps this outcome if the limit is reached before it is decided.
     outcomes = dict.fromkeys(list_assertions(topology.expect), _TOO_MUCH_WORK)
-    with suppress(TooMuchWork):  # The remaining assertions stay undecided.
+    with suppress(TooMuchWork):
         site = Site(topology, Work())
         for placed in outcomes:
             check = check_never if placed.kind == "never" else check_always
             wanted = asserted_services(placed.kind, placed.assertion)
             outcome = check(site, placed.assertion, wanted) if wanted else _NO_TRAFFIC
-            is_vacuous = outcome.status == "holds" and not wanted - EXEMPT_ON_LINK
+            # An assertion proves nothing if all its services pass the ACLs anyway.
+            is_vacuous = outcome.status == "holds" and not (wanted - EXEMPT_ON_LINK)
             outcomes[placed] = _NO_TRAFFIC if is_vacuous else outcome
     return outcomes
 

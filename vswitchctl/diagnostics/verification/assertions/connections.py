@@ -61,7 +61,10 @@ class Course(NamedTuple):
             for sources, received in inbound:
                 services = sent & way.before_nat(received)
                 if services:
-                    yield Box(way.sources if way.seen else sources, way.targets or destinations, services)
+                    # With NAT, the rules see outside addresses, so the way supplies the inside ones.
+                    real_sources = way.sources if way.seen else sources
+                    real_targets = way.targets or destinations
+                    yield Box(real_sources, real_targets, services)
 
 
 def is_linked(sender: Party, receiver: Party, way: Way) -> bool:
@@ -101,11 +104,14 @@ def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     answered = _routed_along(way, receiver, sender)
     if way.returns is not None:
         answered &= way.returns
-    if way.seen is None:
+    if way.seen is None:  # Without source NAT, the replies go to the sources themselves.
         return way._replace(sources=way.sources & answered)
     if way.seen & answered and way.pool is None and not way.is_certain:
         return way._replace(seen=way.seen & answered)  # The exit host may have any of these addresses.
-    return way._replace(sources=NOTHING) if way.seen - answered else way
+    unanswered = way.seen - answered
+    if unanswered:  # NAT may pick an address to which no reply returns, so no packet is kept.
+        return way._replace(sources=NOTHING)
+    return way
 
 
 def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
@@ -115,8 +121,11 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
     if way.entity:
         # In an outside network, the addresses of NAT are on the link.
         return routes.by_gateway | (routes.on_link & ways.nat_addresses(party.port.network))
-    returned = routes.by_gateway & ways.routed_addresses(party.port.network)
-    return routes.on_link | (returned and returned & ways.delivered_to(other.terminal))
+    # The way stays on the link, but the gateway may send a packet back to the other party on that link.
+    via_gateway = routes.by_gateway & ways.routed_addresses(party.port.network)
+    if via_gateway:
+        via_gateway &= ways.delivered_to(other.terminal)
+    return routes.on_link | via_gateway
 
 
 def _passing(checkpoint: Checkpoint, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
@@ -125,12 +134,13 @@ def _passing(checkpoint: Checkpoint, wanted: Ranges) -> Iterator[tuple[Ranges, R
     site = party.site
     for addresses, variants in rules.split(remote):
         site.work.spend(len(variants))
+        # A service certainly passes only if it passes in every variant, so the results are intersected.
         verdicts = [rules.verdicts(bits) for bits in variants]
-        allowed = reduce(and_, (one.allowed for one in verdicts), wanted)
+        allowed = reduce(and_, (verdict.allowed for verdict in verdicts), wanted)
         if rules.is_stateful and reply_rules.is_stateful:
             yield addresses, allowed
             continue
-        tracked = reduce(and_, (one.tracked for one in verdicts), allowed)
+        tracked = reduce(and_, (verdict.tracked for verdict in verdicts), allowed)
         for part, reply_variants in reply_rules.split(remote._replace(addresses=addresses)):
             site.work.spend(4 * len(reply_variants))
             answered = (
@@ -144,12 +154,14 @@ def _answered(replies: Ranges, rules: Filter, bits: int, allowed: Ranges, tracke
     if not rules.entries:
         return allowed
     verdicts = rules.verdicts(bits)
-    denied = verdicts.stateless - verdicts.allowed
+    # The reply to a tracked request passes unless a stateless rule denies it.
+    denied_statelessly = verdicts.stateless - verdicts.allowed
+    lost_tracked = whole_protocols(reply_services(tracked) & replies & denied_statelessly)
     # Without a conntrack entry, a reply looks like a first packet, which is invalid in TCP and ICMP.
-    untracked = verdicts.allowed - (verdicts.tracked & (TCP | ALL_ICMP))
-    lost_tracked = whole_protocols(reply_services(tracked) & replies & denied)
-    lost_untracked = whole_protocols((reply_services(allowed - tracked) & replies) - untracked)
-    return (tracked - lost_tracked) | (allowed - tracked - lost_untracked)
+    untracked = allowed - tracked
+    passing_without_entry = verdicts.allowed - (verdicts.tracked & (TCP | ALL_ICMP))
+    lost_untracked = whole_protocols((reply_services(untracked) & replies) - passing_without_entry)
+    return (tracked - lost_tracked) | (untracked - lost_untracked)
 
 
 class Drop(NamedTuple):
@@ -161,6 +173,7 @@ class Drop(NamedTuple):
 
     @classmethod
     def of(cls, rules: Filter, bits: int, some: Ranges, *, is_reply: bool = False) -> Drop:
+        """Return the drop of `some` services for a peer with these bits."""
         entry = rules.deciding_entry(bits, some - rules.verdicts(bits).allowed)
         return cls(rules, None if entry is None or entry.allows else entry, is_reply)
 
@@ -180,9 +193,10 @@ def find_drops(checkpoint: Checkpoint, service: Ranges) -> Iterator[Drop]:
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:
             yield Drop.of(rules, bits, service)
-        for back in _variants(reply_rules, remote):
-            if not _answered(site.replies, reply_rules, back, service, verdicts.tracked & service):
-                yield Drop.of(reply_rules, back, reply_services(service) & site.replies, is_reply=True)
+        tracked = verdicts.tracked & service
+        for reply_bits in _variants(reply_rules, remote):
+            if not _answered(site.replies, reply_rules, reply_bits, service, tracked):
+                yield Drop.of(reply_rules, reply_bits, reply_services(service) & site.replies, is_reply=True)
 
 
 def _variants(rules: Filter, remote: Remote) -> Iterator[int]:

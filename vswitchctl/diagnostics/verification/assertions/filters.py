@@ -79,6 +79,20 @@ class Verdicts(NamedTuple):
     stateless: Ranges
 
 
+class _Claim(NamedTuple):
+    """Addresses that a joining VM or a DNS lookup may take, and the alternative bits that they then have."""
+
+    addresses: Ranges
+    identities: set[int]
+
+
+class _Segments(NamedTuple):
+    """Numbers that are cut at `edges`. `bits[n]` belongs to the numbers just below `edges[n]`."""
+
+    edges: list[int]
+    bits: list[int]
+
+
 class PeerAddresses(NamedTuple):
     """The addresses of the peers of all rules.
 
@@ -90,7 +104,7 @@ class PeerAddresses(NamedTuple):
 
     fixed: dict[int, Ranges]
     possible: dict[int, Ranges]
-    joining: dict[str, tuple[Ranges, set[int]]]
+    joining: dict[str, _Claim]
 
 
 class _JoiningPool(NamedTuple):
@@ -119,7 +133,8 @@ class Filter:
             work.spend(len(identities))
             masked = {bits & self.mask for bits in identities} - {0}
             if masked:
-                marker = 1 << (self.mask.bit_length() + len(self._joining))
+                first_unused_bit = self.mask.bit_length() + len(self._joining)
+                marker = 1 << first_unused_bit
                 alternatives = [0, *sorted(masked)]  # With 0, no VM has the address.
                 self._joining.append(_JoiningPool(marker, network, addresses, alternatives))
         work.spend(len(entries))
@@ -129,19 +144,19 @@ class Filter:
         self._positions = {self.mask: every_position}  # A packet that matches all peers matches all rules.
 
     @cached_property
-    def _by_address(self) -> tuple[list[int], list[int]]:
+    def _by_address(self) -> _Segments:
         """Return the segments of the addresses, with the bits of their peers and their markers."""
         sets = {pool.marker: pool.addresses for pool in self._joining}
         for entry in self.entries:
             if entry.bits:
                 bit = _lowest_bit(entry.bits)
                 sets[bit] = self._peers.fixed[bit]
-        edges, bits = _cut_into_segments(sets)
-        self._work.spend(len(edges) // 8)
-        return edges, bits
+        segments = _cut_into_segments(sets)
+        self._work.spend(len(segments.edges) // 8)
+        return segments
 
     @cached_property
-    def _by_service(self) -> tuple[list[int], list[int]]:
+    def _by_service(self) -> _Segments:
         """Return the segments of the services. Bit n of a segment is set if the nth rule has them."""
         return _cut_into_segments({1 << index: entry.services for index, entry in enumerate(self.entries)})
 
@@ -165,7 +180,10 @@ class Filter:
 
     @cached_property
     def _by_peer(self) -> Mapping[int, int]:
-        """Map the number of each bit, counted from 1, to the positions of its rules. 0 is for any peer."""
+        """Return the positions of the rules that match each peer bit, keyed by the `bit_length()` of the bit.
+
+        A rule that matches every peer has no bits, so its key is 0.
+        """
         positions = defaultdict[int, int](int)
         for index, entry in enumerate(self.entries):
             # A rule has at most two bits, so the highest and the lowest one are all of them.
@@ -178,7 +196,7 @@ class Filter:
         bits &= self.mask
         if bits not in self._positions:
             self._work.spend(bits.bit_count() // 8)
-            found = self._by_peer[0]
+            found = self._by_peer[0]  # These rules match every peer.
             for bit in _list_bits(bits):
                 found |= self._by_peer[bit.bit_length()]
             self._positions[bits] = found
@@ -227,6 +245,7 @@ class Filter:
         for start, stop in addresses.pairs():
             first = bisect_right(all_edges, start)
             last = bisect_left(all_edges, stop)
+            # The range overlaps the segments from `first` to `last`, and is cut at the edges between them.
             edges = (start, *all_edges[first:last], stop)
             for index, bits in enumerate(all_bits[first : last + 1]):
                 by_bits[bits].append((edges[index], edges[index + 1]))
@@ -298,7 +317,7 @@ def _list_bits(bits: int) -> Iterator[int]:
         bits ^= bit
 
 
-def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]]:
+def _cut_into_segments(sets: Mapping[int, Ranges]) -> _Segments:
     """Return all edges of the sets, and the bits of the sets that cover the segment before each edge.
 
     With bit 1 for 10-29 and bit 2 for 20-39, these are [10, 20, 30, 40] and [0, 1, 3, 2, 0].
@@ -311,7 +330,7 @@ def _cut_into_segments(sets: Mapping[int, Ranges]) -> tuple[list[int], list[int]
     bits = [0]
     for edge in edges:
         bits.append(bits[-1] ^ flips[edge])
-    return edges, bits
+    return _Segments(edges, bits)
 
 
 class Policy:
@@ -325,12 +344,13 @@ class Policy:
     ) -> None:
         self._topology = topology
         self._work = work
+        # The key is a peer, and whether it is `outside` in a rule that denies.
         self._peer_bits: dict[tuple[Peer, bool], int] = {}
         self._peers_in_order: list[Peer] = []
         self._pattern_bits = defaultdict[str, int](int)
         has_stand_ins = any(station.is_stand_in for station in stations)
         pools = joining_addresses(topology) if has_stand_ins else {}
-        joining = {name: (pool, set[int]()) for name, pool in pools.items()}
+        joining = {name: _Claim(pool, identities=set()) for name, pool in pools.items()}
         self._peers = PeerAddresses(fixed={}, possible={}, joining=joining)
         self._label_bits = defaultdict[Label, int](int)
         self._network_bits = defaultdict[str, int](int)
@@ -341,15 +361,15 @@ class Policy:
         acl_names += other_acls
         self._entries = {name: self._read_rules(name) for name in dict.fromkeys(acl_names)}
         entries = [entry for rules in self._entries.values() for _, entry in rules]
-        self._denied = reduce(or_, (entry.bits for entry in entries if not entry.allows), 0)
+        self._bits_of_denying_rules = reduce(or_, (entry.bits for entry in entries if not entry.allows), 0)
 
-        self._macs = defaultdict[str, set[int]](set)
+        self._mac_identities = defaultdict[str, set[int]](set)
         self._record_identities(stations)
         # A lookup may or may not open an outside address, so it counts for `never` but not for `always`.
         self.dns_bits = sum(bit for (peer, _), bit in self._peer_bits.items() if peer.dns)
         if self.dns_bits:
             openable = EVERY_ADDRESS - subnets(closed_subnets(topology))
-            joining[DNS_NAMES] = openable, {self.dns_bits}
+            self._peers.joining[DNS_NAMES] = _Claim(openable, identities={self.dns_bits})
         self._record_possible_addresses()
         self._filters: dict[tuple[tuple[str, ...], str], Filter] = {}
 
@@ -362,15 +382,15 @@ class Policy:
         """Record the bits of the stations whose addresses the file does not give."""
         for station in stations:
             if not station.port.has_address:
-                self._macs[station.port.network].add(self.identity(station))
+                self._mac_identities[station.port.network].add(self.identity(station))
             elif station.is_stand_in:
-                _, identities = self._peers.joining[station.port.network]
-                identities.add(self.identity(station))
+                self._peers.joining[station.port.network].identities.add(self.identity(station))
 
     def _record_possible_addresses(self) -> None:
         """Widen each peer's addresses by those that joining VMs, lookups and addressless stations may use."""
+        # Each item pairs some addresses with the bits of all peers that may come to have them.
         claims = [(pool, reduce(or_, identities, 0)) for pool, identities in self._peers.joining.values()]
-        claims += ((EVERY_ADDRESS, reduce(or_, identities)) for identities in self._macs.values())
+        claims += ((EVERY_ADDRESS, reduce(or_, identities)) for identities in self._mac_identities.values())
         for bit, fixed in self._peers.fixed.items():
             claimed = (addresses for addresses, claiming_bits in claims if claiming_bits & bit)
             self._peers.possible[bit] = Ranges.union((fixed, *claimed))
@@ -382,7 +402,8 @@ class Policy:
             bits |= self._label_bits.get(label, 0)
         if station.is_stand_in or not station.port.has_address:
             return bits
-        return bits & self._denied
+        # The addresses do not identify link-local traffic, which only the rules that deny match.
+        return bits & self._bits_of_denying_rules
 
     def label_bits(self, label: Label) -> int:
         """Return the bits of the peers that list a name."""
@@ -419,7 +440,7 @@ class Policy:
 
     def mac_identities(self, network: str) -> Iterable[int]:
         """Return the bits of the stations of a network that the rules know only by their MAC addresses."""
-        return sorted(self._macs.get(network, ()))
+        return sorted(self._mac_identities.get(network, ()))
 
     def filter(self, acls: tuple[str, ...], direction: str) -> Filter:
         """Return the same object for all lists of ACLs that have the same rules in this direction."""
@@ -451,7 +472,8 @@ class Policy:
         if not peer.named:
             return 0
         # Only the peer `outside` has other addresses in a rule that denies, and so needs separate bits there.
-        key = peer, (denies and peer.outside)
+        is_denied_outside = denies and peer.outside
+        key = peer, is_denied_outside
         if key not in self._peer_bits:
             bit = 1 << (2 * len(self._peer_bits))
             self._peer_bits[key] = bit

@@ -48,7 +48,8 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     senders = list(_select(site, assertion.senders, "out"))
     receivers = list(_select(site, assertion.receivers, "in"))
     if not senders or not receivers:
-        return selects_nothing("to" if senders else "from")
+        empty_key = "from" if not senders else "to"
+        return selects_nothing(empty_key)
     sending_stations = [member for party in senders for member in party.members]
     receiving_stations = [member for party in receivers for member in party.members]
     if find_pair(sending_stations, receiving_stations) is None:
@@ -102,8 +103,10 @@ def _select(site: Site, selector: Selector, direction: str) -> Iterator[Party]:
     """Yield the parties that a selector names, as senders for 'out' and as receivers for 'in'."""
     labels, addresses = site.resolve(selector)
     stations = [station for label in labels for station in site.labelled(label)]
-    is_lan_only = direction == "in" and OUTSIDE not in labels
-    lans = dict.fromkeys(station for station in stations if is_lan_only and station.port.is_uplink)
+    # An uplink that receives as a member of a network, and not as `outside`, stands only for its LAN.
+    lans: dict[Station, None] = {}
+    if direction == "in" and OUTSIDE not in labels:
+        lans = dict.fromkeys(station for station in stations if station.port.is_uplink)
     yield from site.merge((station for station in stations if station not in lans), direction)
     for lan in lans:
         # A network includes the systems on its LAN, but not the destinations behind their routers.
@@ -147,8 +150,10 @@ def _selected_parts(way: Way, sender: Party, receiver: Party, wanted: Ranges) ->
     sources = way.sources & sender.limit
     limit = receiver.limit
     parts = []
-    # A subnet selects a translated packet by either destination, each with the port that belongs to it.
-    if way.targets is None or limit != EVERY_ADDRESS:
+    # A selected subnet can match the destination before or after NAT. The first part matches the address
+    # and the port as they are sent, and the second part matches them as they arrive.
+    is_selected_by_address = limit != EVERY_ADDRESS
+    if way.targets is None or is_selected_by_address:
         parts.append(way._replace(destinations=way.destinations & limit, services=way.services & wanted))
     if way.targets and way.targets & limit:
         parts.append(way._replace(targets=way.targets & limit, services=way.before_nat(wanted)))
@@ -174,6 +179,7 @@ def _members_using(party: Party, addresses: Ranges) -> Iterator[Station]:
     """Yield the members that can use one of the addresses, beginning with those that own one."""
     yield from (member for member in party.members if member.addresses & addresses)
     unowned = addresses - party.terminal.addresses
+    # Any member can use an address that is not tied to one of them. The owners may then appear twice.
     if unowned or addresses & (party.port.forged | party.port.accepted):
         yield from party.members
 
@@ -185,13 +191,23 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
     packet = Packet.of(choose_service(way.services))
     arrives_as = None
     if way.seen or way.targets:
-        seen = (way.seen or Ranges.one(source)).choose(*EXAMPLES)
         if way.pool:
             seen = way.pool.paired_address(source)
+        else:
+            seen = (way.seen or Ranges.one(source)).choose(*EXAMPLES)
         target = choose_address(site.topology, receiver, way.targets or Ranges.one(destination), source)
         target_port = way.port or packet.port
         arrives_as = seen, target, target_port
-    return Example(sender, receiver, source, destination, packet, arrives_as, way.is_on_host, way.is_relayed)
+    return Example(
+        sender,
+        receiver,
+        source,
+        destination,
+        packet,
+        arrives_as,
+        is_to_exit_host=way.is_on_host,
+        is_relayed=way.is_relayed,
+    )
 
 
 def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:

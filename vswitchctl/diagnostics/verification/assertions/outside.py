@@ -68,7 +68,8 @@ def may_be_behind_exit_host(topology: Topology, network: str, addresses: Ranges)
     """Check whether outside addresses may be in a network that the exit host of `network` keeps closed."""
     foreign_private = addresses - _PUBLIC - _declared_subnets(topology)
     exits = [found for found in find_exits(topology) if found.router == router_of(topology).get(network)]
-    return any(foreign_private - subnets(found.opened) for found in exits)
+    unopened_by_exit = (foreign_private - subnets(found.opened) for found in exits)
+    return any(unopened_by_exit)
 
 
 def privately_forwarded(topology: Topology, network: str) -> Ranges:
@@ -76,8 +77,10 @@ def privately_forwarded(topology: Topology, network: str) -> Ranges:
     forwarded = NOTHING
     router = topology.routers[router_of(topology)[network]]
     for forward in router.forwards:
-        is_private = forward.host_address and single_addresses([forward.host_address]) - _PUBLIC
-        if not is_private:
+        if not forward.host_address:
+            continue
+        private_address = single_addresses([forward.host_address]) - _PUBLIC
+        if not private_address:
             continue
         ports: list[int | str] = [forward.port]
         for target in forward.to:
@@ -101,7 +104,8 @@ def uplinks(topology: Topology) -> Mapping[str, list[str]]:
     found: dict[str, list[str]] = {}
     for name, node in topology.nodes.items():
         if type(node) is Uplink or (type(node) is LinuxBridge and node.external):
-            carried = (node.network, *getattr(node, "trunk", ()))
+            trunk = node.trunk if isinstance(node, Uplink) else ()
+            carried = (node.network, *trunk)
             for network in filter(None, carried):
                 found.setdefault(network, []).append(name)
     return found
@@ -150,7 +154,7 @@ def _mark_if_outside(topology: Topology, station: Station, network_hops: Ranges)
 def _hops_at(station: Station, network_hops: Ranges) -> Ranges:
     """Return the next hops for which a router finds the station."""
     if not network_hops:
-        return network_hops
+        return NOTHING
     if station.is_stand_in:  # Its addresses are only those that a future VM could get.
         return network_hops & station.port.resolved
     return network_hops & (station.port.resolved | station.addresses)

@@ -41,7 +41,8 @@ class Selection(NamedTuple):
 class Site:
     """The stations, filters and ways of one topology.
 
-    `other_vms` names VMs that need a stand-in too. Only the replies among `replies` need to pass the rules.
+    `other_vms` names VMs that need a stand-in too. `replies` has the services that count as replies: a
+    connection works if those of its replies that are in this set pass the rules.
     """
 
     def __init__(
@@ -153,35 +154,52 @@ class Party:
     def as_remote(self, addresses: Ranges, *, is_sender: bool, on_link: bool) -> list[Remote]:
         """Return how the party can appear to the rules of the other side, if it uses these addresses."""
         port = self.port
-        identity = self.identity
-        # Rules know an interface without an address, and all link-local traffic, by the MAC address.
-        by_mac = 0 if port.has_address else identity
-        by_link_local = identity << 1
-        macs = [by_mac if on_link else 0]
-        link_macs = [by_mac | by_link_local]
-        if on_link and (not is_sender or port.has_any_mac):
-            # A sender can forge its MAC address, or address its frame to all MAC addresses of the link.
-            others = (0, *(self.site.policy.mac_identities(port.network) if is_sender else ()))
-            macs += others
-            link_macs += others
-        elif on_link and port.has_more_macs:
-            macs.append(0)
-            link_macs.append(by_link_local)
+        ordinary_bits, link_local_bits = self._bits_by_mac(is_sender=is_sender, on_link=on_link)
         network_bits = self.site.policy.link_local_bits(port.network)
         own = self.terminal.addresses
         routable = addresses - LINK_LOCAL
-        further = routable & port.forged if is_sender else (routable - own) | (routable & port.accepted)
-        may_claim = port.has_any_mac and not port.is_uplink  # It can take the address of a joined VM.
+        # `Remote.network` is left empty if the party may use the address of a joined VM.
+        if is_sender:
+            borrowed = routable & port.forged
+            borrowed_in_network = ""
+        else:
+            borrowed = (routable - own) | (routable & port.accepted)
+            may_claim = port.has_any_mac and not port.is_uplink
+            borrowed_in_network = "" if may_claim else port.network
         remotes = (
-            Remote(routable & own, tuple(identity | bits for bits in macs), port.network),
-            Remote(further, tuple(macs), "" if is_sender or may_claim else port.network),
-            Remote(addresses & LINK_LOCAL, tuple(network_bits | bits for bits in link_macs)),
+            Remote(routable & own, tuple(self.identity | bits for bits in ordinary_bits), port.network),
+            Remote(borrowed, tuple(ordinary_bits), borrowed_in_network),
+            Remote(addresses & LINK_LOCAL, tuple(network_bits | bits for bits in link_local_bits)),
         )
         return [remote for remote in remotes if remote.addresses]
+
+    def _bits_by_mac(self, *, is_sender: bool, on_link: bool) -> tuple[list[int], list[int]]:
+        """Return the alternative bits that a MAC address gives to ordinary and to link-local traffic.
+
+        The first alternative is for the party's own MAC address. 0 is for one that no rule knows.
+        """
+        port = self.port
+        # Rules know an interface without an address, and all link-local traffic, by the MAC address.
+        by_mac = 0 if port.has_address else self.identity
+        by_link_local = self.identity << 1  # The link-local bit of a peer follows its ordinary bit.
+        ordinary = [by_mac if on_link else 0]
+        link_local = [by_mac | by_link_local]
+        if on_link and (not is_sender or port.has_any_mac):
+            # A sender can forge its MAC address, or address its frame to all MAC addresses of the link.
+            others = [0]
+            if is_sender:
+                others += self.site.policy.mac_identities(port.network)
+            ordinary += others
+            link_local += others
+        elif on_link and port.has_more_macs:
+            ordinary.append(0)
+            link_local.append(by_link_local)
+        return ordinary, link_local
 
 
 def find_pair(senders: Iterable[Station], receivers: Iterable[Station]) -> tuple[Station, Station] | None:
     """Return a sender and a receiver whose traffic passes a switch, because they are on different nodes."""
+    # Receivers on two different nodes are enough, because no sender is on both.
     first_of_node: dict[str, Station] = {}
     for receiver in receivers:
         first_of_node.setdefault(receiver.node, receiver)

@@ -104,7 +104,7 @@ def _model_router(topology: Topology, name: str, host_exit: Exit | None) -> Rout
         table=table,
         by_network=by_network,
         pool=Ranges((pool.first, pool.last + 1)) if pool else NOTHING,
-        nat_addresses=Ranges.of((first, last + 1) for (first, last), _ in outer_ranges(router)),
+        nat_addresses=Ranges.of((span.first, span.last + 1) for span, _ in outer_ranges(router)),
         entrances=(),  # They are derived from the other fields below.
         exit=host_exit,
     )

@@ -34,7 +34,8 @@ class Packet(NamedTuple):
 
     @classmethod
     def of(cls, service: int) -> Packet:
-        protocol, port = divmod(service % _IPV6, _PROTOCOL)
+        protocol_and_port = service % _IPV6  # This drops the bits for IPv6 and for fragments.
+        protocol, port = divmod(protocol_and_port, _PROTOCOL)
         version = 6 if service & _IPV6 else 4
         return cls(version, protocol, port, is_fragmented=service >= _FRAGMENTED)
 
@@ -66,7 +67,8 @@ def services(protocol: int | str, ports: Iterable[int | str] = (), version: int 
         start = _IPV6 if ip_version == 6 else 0
         starts += [start, start + _FRAGMENTED]
     if protocol == "any":
-        return Ranges.of((start, start + _IPV6) for start in starts)
+        block_size = 256 * _PROTOCOL
+        return Ranges.of((start, start + block_size) for start in starts)
     offset = int(PROTOCOL_NUMBERS.get(str(protocol), protocol)) * _PROTOCOL
     port_spans = spans(ports) or [(0, PORT_MAX)]
     pairs = []
@@ -134,7 +136,10 @@ _STANDING_FOR: Final = (
     (services("udp", [67]), _DHCP),
     (services(_EXPERIMENTAL_PROTOCOL), Ranges.union(map(services, _EXTENSION_HEADERS))),
 )
-"""Ordinary services, each with similar ones that have no counterpart in the other IP version."""
+"""Pairs of an ordinary service and of similar ones that have no counterpart in the other IP version.
+
+`in_both_versions` adds the similar services to any set that has the ordinary one.
+"""
 
 _USUAL: Final = (
     *(services("tcp", ports) for ports in ([80], [443], [22], [f"1-{PORT_MAX}"])),

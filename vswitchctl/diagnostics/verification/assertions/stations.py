@@ -224,14 +224,17 @@ def stand_ins(topology: Topology, references: frozenset[str], work: Work) -> tup
     for network in joining_addresses(topology):
         groups = topology.networks[network].portgroups.values()
         stations_per_vm = 1 + sum(len(topology.networks) if group.trunk else 1 for group in groups)
-        work.spend(4 * (1 + named_vms[network]) * stations_per_vm)
+        vm_count = 1 + named_vms[network]  # One more VM stands for all unnamed ones.
+        steps_per_station = 4
+        work.spend(steps_per_station * vm_count * stations_per_vm)
     return _stand_ins(topology, references)
 
 
 @derived(*GRAPH)
 def _stand_ins(topology: Topology, references: frozenset[str]) -> tuple[Station, ...]:
     names = defaultdict[str, list[VmName]](list)
-    for name in sorted(set(filter(None, map(parse_reference, references)))):
+    parsed = {parse_reference(text) for text in references}
+    for name in sorted(vm_name for vm_name in parsed if vm_name):
         names[name.network].append(name)
     stations: list[Station] = []
     for network in joining_addresses(topology):

@@ -57,13 +57,16 @@ class Terminal(NamedTuple):
 class Way(NamedTuple):
     """Packets that take the same path. `sources`, `destinations` and `services` describe them as sent.
 
-    - `seen`, `targets` and `port` are the source, destination and port after NAT, if it changes them.
+    - `seen` has the source addresses that the receiver sees after source NAT, or is None without it.
+    - `targets` has the destinations after destination NAT, or is None without it.
+    - `port` is the destination port after NAT, or 0 if NAT keeps the port.
     - `pool` is set if the source address selects the address from `seen`.
     - `entity` is the router, floating IP or port forward. It is empty if the packets stay on the link.
     - `returns` has the source addresses, as the receiver sees them, to which its router sends replies back.
     - `networks` has the networks whose links must connect the two sides.
     - `outer_networks` has the networks by which a relayed way leaves the topology and enters it again.
     - `is_certain` is false if the way may or may not exist, for example because it leads through the outside.
+    - `is_on_host` is true for a port forward that the exit host also serves on its own address.
     """
 
     sources: Ranges
@@ -98,16 +101,16 @@ class Way(NamedTuple):
         """Return the services that a sender must use so that one of `received` arrives."""
         if not self.port:
             return self.services & received
-        return self.services & whole_protocols(received & self._inside())
+        return self.services & whole_protocols(received & self._forwarded_service())
 
     def after_nat(self, sent: Ranges) -> Ranges:
         """Return the services that arrive if the sender uses the services in `sent`."""
         sent &= self.services
         if not self.port:
             return sent
-        return whole_protocols(sent) & self._inside()
+        return whole_protocols(sent) & self._forwarded_service()
 
-    def _inside(self) -> Ranges:
+    def _forwarded_service(self) -> Ranges:
         """Return the service to which a port forward translates. All its services have one protocol."""
         protocol = Packet.of(self.services.edges[0]).protocol
         return services(protocol, [self.port], version=4)
@@ -119,6 +122,7 @@ class Way(NamedTuple):
             return
         by_address = defaultdict[int, list[tuple[int, int]]](list)
         for start, stop in self.sources.pairs():
+            # The pool addresses repeat after `shares` sources, so two rounds serve as samples.
             end = min(stop, start + 2 * self.pool.shares) if samples else stop
             work.spend(1 + (end - start) // 8)
             for source in range(start, end):
@@ -172,7 +176,7 @@ class Ways:
         self.forwarded_services = Ranges.union(
             entrance.services for router in self._routers for entrance in router.entrances if entrance.port
         )
-        self._delivered: dict[Terminal, Ranges] = {}
+        self._delivered_by_receiver: dict[Terminal, Ranges] = {}
         self._legs: dict[Terminal, dict[str, list[_Leg]]] = {}
         self._entrances: dict[Terminal, list[Way]] = {}
         self._inbound: dict[Terminal, list[tuple[str, Way]]] = {}
@@ -198,14 +202,14 @@ class Ways:
         router = self._router_of.get(receiver.port.network)
         if router is None:
             return NOTHING
-        if receiver not in self._delivered:
+        if receiver not in self._delivered_by_receiver:
             delivered = []
             for hop, destinations in router.table.items():
                 if hop.network == receiver.port.network:
                     way = Way(sources=NOTHING, destinations=destinations, services=NOTHING)
                     delivered.append(_delivered(_Leg(way, hop), receiver))
-            self._delivered[receiver] = Ranges.union(delivered)
-        return self._delivered[receiver]
+            self._delivered_by_receiver[receiver] = Ranges.union(delivered)
+        return self._delivered_by_receiver[receiver]
 
     def has_exit_host(self, network: str) -> bool:
         """Check whether the router of an inside network reaches the outside through a host."""
@@ -271,14 +275,15 @@ class Ways:
         router = self._router_of.get(receiver.port.network)
         if router is None or router.outside not in legs:
             return
-        for inner in self._entrances_to(router, receiver):
-            outside_network = inner.networks[0]
+        for entering in self._entrances_to(router, receiver):
+            outside_network = entering.networks[0]
             for leg in legs[outside_network]:
                 self._work.spend()
-                if leg.router is None:
-                    yield from _joined(leg.way, inner)
-                elif leg.way.seen:  # IPv6 from another router first goes to the next hop.
-                    yield from _joined(leg.way, inner._replace(is_on_host=False))
+                if leg.router is None:  # The sender itself is in the outside network.
+                    yield from _joined(leg.way, entering)
+                elif leg.way.seen:
+                    # Another router delivers only IPv4 after source NAT. It sends IPv6 to its next hop.
+                    yield from _joined(leg.way, entering._replace(is_on_host=False))
 
     def _on_link(self, sender: Terminal, receiver: Terminal) -> Iterator[Way]:
         sources = sender.addresses | sender.port.forged | OWN_LINK_LOCAL
@@ -342,7 +347,7 @@ class Ways:
         """Yield the IPv4 packets that leave with each floating IP, and then those that use the pool."""
         self._work.spend(len(router.entrances) // 8)
         without_floating_ip = way.sources
-        maybe_pooled = NOTHING
+        floating_or_pooled = NOTHING
         for entrance in router.entrances:
             if not entrance.is_floating:
                 continue
@@ -355,14 +360,15 @@ class Ways:
                 floating = way._replace(seen=entrance.addresses)
                 if entrance.vm in sender.vms:
                     yield floating._replace(sources=way.sources & sender.addresses)
-                    maybe_pooled = way.sources & sender.addresses  # A second NIC of the VM uses the pool.
+                    # A second NIC of the VM uses the pool.
+                    floating_or_pooled = way.sources & sender.addresses
                 forged = way.sources & sender.port.forged & self._possible_addresses_of(entrance.vm)
                 yield floating._replace(sources=forged, is_certain=False)
         if router.pool:
             first, stop = router.pool.edges
             pooled = way._replace(seen=router.pool, pool=Range(first, stop - 1))
-            yield pooled._replace(sources=without_floating_ip - maybe_pooled)
-            yield pooled._replace(sources=maybe_pooled, is_certain=False)
+            yield pooled._replace(sources=without_floating_ip - floating_or_pooled)
+            yield pooled._replace(sources=floating_or_pooled, is_certain=False)
 
     def _possible_addresses_of(self, vm: Label) -> Ranges:
         """Return the addresses that a VM, which is named as NETWORK/DOMAIN, could get when it joins."""
@@ -398,25 +404,26 @@ class Ways:
 
     def _relayed(self, leg: _Leg, lan: Port, receiver: Terminal) -> Iterator[Way]:
         """Yield the ways on which a router outside the topology, or an exit host, sends the packets back."""
-        leaving = _destinations_behind_uplink(leg, lan, receiver)
-        sent = leg.way._replace(destinations=leaving - exit_only_addresses(self._topology))
+        behind_uplink = _destinations_behind_uplink(leg, lan, receiver)
+        sent = leg.way._replace(destinations=behind_uplink - exit_only_addresses(self._topology))
         if not sent.destinations:
             return
-        for network, inner in self._inbound_ways(receiver):
+        # A relayed way joins `sent`, which leaves by the LAN, with `entering`, which comes back in.
+        for network, entering in self._inbound_ways(receiver):
             self._work.spend()
-            if leg.router is None and not inner.entity:
+            if leg.router is None and not entering.entity:
                 continue  # The physical switches are trusted to keep their VLANs apart.
-            if not inner.is_on_host and not sent.destinations & inner.destinations:
+            if not entering.is_on_host and not sent.destinations & entering.destinations:
                 continue
-            outer = self._through_exit_hosts(sent, lan, network, is_on_host=inner.is_on_host)
+            past_exit_host = self._through_exit_hosts(sent, lan, network, is_on_host=entering.is_on_host)
             # The file lacks the address of the exit host, so any destination may be that address.
-            destinations = sent.destinations if inner.is_on_host else inner.destinations
+            destinations = sent.destinations if entering.is_on_host else entering.destinations
             is_forwarded = leg.router is not None and self._has_one_exit_host(lan.network, network)
-            for way in _joined(outer, inner._replace(destinations=destinations)):
+            for way in _joined(past_exit_host, entering._replace(destinations=destinations)):
                 yield way._replace(
                     entity=way.entity or sent.entity,
                     outer_networks=(lan.network, network),
-                    is_certain=is_forwarded and way.is_certain and not inner.is_on_host,
+                    is_certain=is_forwarded and way.is_certain and not entering.is_on_host,
                 )
 
     def _has_one_exit_host(self, left: str, entered: str) -> bool:
@@ -484,7 +491,7 @@ def _delivered(leg: _Leg, receiver: Terminal) -> Ranges:
 
 def _entrance_targets(entrance: Entrance, receiver: Terminal) -> Ranges:
     """Return the addresses to which an entrance leads, which depend on the receiver if it names a VM."""
-    if entrance.target is None:
+    if entrance.target is None:  # IPv6 is routed without translation.
         return entrance.addresses
     if entrance.target:
         return entrance.target
