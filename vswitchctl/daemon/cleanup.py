@@ -38,7 +38,7 @@ NO_SWITCH = ObservedOvs(
 def delete_networks(settings: Settings) -> list[str]:
     """Delete all network objects that vswitchctl owns, and return a message for each failure.
 
-    Stop the daemon before the call. If the call starts Open vSwitch, stop Open vSwitch afterwards.
+    The caller must stop the daemon first. This function may start Open vSwitch, and leaves it running.
     """
     settings.make_directories()
     has_switch = _start_switch(settings)
@@ -49,6 +49,7 @@ def delete_networks(settings: Settings) -> list[str]:
     if has_switch and has_libvirt:
         return _delete_with_loop(settings) + _undo_host_settings(settings)
     with single_instance():
+        # With `has_all_uplinks` and no uplinks listed, every former uplink loses its packet filter.
         foreign = _delete_libvirt_networks(settings) if has_libvirt else ForeignDevices(has_all_uplinks=True)
         return _delete_devices(settings, has_switch, foreign) + _undo_host_settings(settings)
 
@@ -114,7 +115,7 @@ def _delete_with_loop(settings: Settings) -> list[str]:
         switch = stack.enter_context(closing(Switch(settings, served=False)))
         loop = create_loop(
             switch=switch,
-            store=ReadOnlyIntentStore(dict),  # Calling `dict` returns no topologies.
+            store=ReadOnlyIntentStore(read=dict),  # Each read calls `dict()`, so it finds no topologies.
             apps=load_apps(),
             notifier=ChangeNotifier(),
             stack=stack,
@@ -166,4 +167,4 @@ def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
 
     with closing(LibvirtDriver(settings.libvirts)) as driver:
         remove_own_networks(driver)
-        return foreign_devices({}, driver.read(), {}, has_all_uplinks=True)
+        return foreign_devices(networks={}, domains=driver.read(), uplinks={}, has_all_uplinks=True)

@@ -132,7 +132,7 @@ def _has_debian_package() -> bool:
 
 def _check_command(command: Path) -> None:
     """Raise UserError unless the unit would start this very command, and the command would work there."""
-    if command.name != LINK.name or _run(str(command), "version").returncode:
+    if command.name != LINK.name or _run(str(command), "version").returncode != 0:
         raise UserError(
             f"systemd could not start the daemon, because {command} is not a vswitchctl command that works "
             "without the environment variables of your shell",
@@ -148,7 +148,8 @@ def _check_command(command: Path) -> None:
 
 def _is_own_link(command: Path) -> bool:
     """Check whether a command is the link of an earlier installation, which `install` replaces."""
-    # The directories are resolved, because one such as /usr/sbin may link to /usr/bin.
+    # The command has the link's name, so only the directories are compared. They are resolved, because one
+    # such as /usr/sbin may link to /usr/bin.
     return LINK.is_symlink() and command.parent.resolve() == LINK.parent.resolve()
 
 
@@ -157,8 +158,8 @@ def _check_requirements() -> None:
     hooks = read_hook_state()
     if hooks.lacks_tc:
         raise UserError("the libvirt hooks and the boot service need the program tc", install_remedy(TC))
-    # Only the first installation adds the hooks, because a later one does not restore a deleted file.
-    # After that, `doctor` reports the hooks that SELinux forbids.
+    # Only the first installation is refused, because a later one does not restore hooks that were deleted.
+    # If SELinux forbids hooks that are already installed, `doctor` reports that.
     if hooks.is_denied_by_selinux and _is_first_installation():
         raise UserError(
             "with the hooks of vswitchctl, libvirt could start no network, because SELinux forbids hooks",
@@ -188,7 +189,7 @@ def _install_files(command: Path, tell: launch.Report) -> None:
 
 
 def _delete_files() -> Iterator[tuple[str, str]]:
-    """Delete the system files, and yield the path of each file that stays, with the reason."""
+    """Delete the system files during the iteration, and yield (path, reason) for each file that stays."""
     # Each line is '<MD5 checksum> <path>'. The list includes files that only an earlier release installed.
     lines = CHECKSUMS.read_text().splitlines() if CHECKSUMS.exists() else []
     for line in lines:

@@ -63,9 +63,10 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     """
     service = _find_service(settings)
     if service is not None:
-        report("the service is already running" if service.running else "service")
+        was_running = service.running
+        report("the service is already running" if was_running else "service")
         service.start()
-        tell(_start_sentence("the vswitchctl service", was_running=service.running))
+        tell(_start_sentence("the vswitchctl service", was_running=was_running))
         if not system_ovs_running(settings.renewed()):
             raise UserError(
                 "the vswitchctl service needs the system's Open vSwitch, which is not running",
@@ -114,9 +115,10 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     """
     service = _find_service(settings)
     if service is not None:
+        was_running = service.running
         report("service")
         service.restart()
-        tell(f"{'Restarted' if service.running else 'Started'} the vswitchctl service.")
+        tell(f"{'Restarted' if was_running else 'Started'} the vswitchctl service.")
         return
     pid = read_pid(_pidfile(settings), "vswitchctl")
     if pid is None and answers(settings.api_socket):
@@ -155,10 +157,14 @@ def _find_service(settings: Settings) -> Service | None:
     if is_started_by_up(settings):
         return None
     service = Service()
-    if not service.installed or "run_dir" in config_file.replaced(os.environ, ["run_dir"]):
+    if not service.installed or _is_run_dir_overridden():
         return None
     check_no_overrides(settings)
     return service
+
+
+def _is_run_dir_overridden() -> bool:
+    return "run_dir" in config_file.replaced(os.environ, ["run_dir"])
 
 
 def is_started_by_up(settings: Settings) -> bool:
@@ -300,7 +306,7 @@ def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ig
     This function does not stop the database servers or Open vSwitch.
     """
     service = Service()
-    stops_service = service.running and "run_dir" not in config_file.replaced(os.environ, ["run_dir"])
+    stops_service = service.running and not _is_run_dir_overridden()
     if stops_service:
         report("service; the next boot starts it again")
         service.stop()
@@ -317,22 +323,22 @@ def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ig
 
 
 def _report_stopped(
-    settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report
+    settings: Settings, initial_pids: dict[str, int | None], had_daemon: bool, tell: Report
 ) -> None:
     """Tell the user which processes `vswitchctl down` has stopped.
 
-    `before` holds the process IDs from before the command ran.
+    `initial_pids` holds the process IDs from before the command ran.
     """
-    if any(before[name] for name in OVS_PROCESSES):
+    if any(initial_pids[name] for name in OVS_PROCESSES):
         tell("Stopped the private Open vSwitch.")
-    if before["intent"] is not None:
+    if initial_pids["intent"] is not None:
         tell("Stopped the intent database.")
     if answers(settings.api_socket):
         tell(
             "The daemon is still running. This command stops only a daemon that was started with "
             "'vswitchctl up'."
         )
-    elif not had_daemon and not any(before.values()):
+    elif not had_daemon and not any(initial_pids.values()):
         tell("Nothing was running.")
 
 

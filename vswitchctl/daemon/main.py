@@ -59,7 +59,7 @@ def run(settings: Settings, switch: Switch) -> None:
     settings = settle_name(settings, is_standalone=embedded.intent_is_private)
     switch.place.host = settings.host
     with ExitStack() as stack:
-        restarts = _supervise_database(settings, embedded, stack)
+        database_restarts = _supervise_database(settings, embedded, stack)
         notifier = ChangeNotifier()
         instruments = switch.instruments
         recorder = switch.recorder
@@ -118,7 +118,7 @@ def run(settings: Settings, switch: Switch) -> None:
         loop.watch(instruments)
         # Record each restart of dnsmasq as an event.
         loop.watch(RestartEvents(RestartLog(DIRECTORY).read, recorder.journal))
-        restart_events = RestartEvents(restarts.read, recorder.journal)
+        restart_events = RestartEvents(database_restarts.read, recorder.journal)
         loop.watch(restart_events)
         thread = threading.Thread(target=_run_reconcile_loop, args=[loop], name="reconcile", daemon=True)
         thread.start()
@@ -153,7 +153,9 @@ def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack
     """
     log = RestartLog(settings.run_dir)
     if (embedded.serves_intent or settings.peer_listen) and not started_by_up():
-        stack.enter_context(closing(Supervisor(embedded.intent_servers(), log))).start()
+        supervisor = Supervisor(embedded.intent_servers(), log)
+        stack.enter_context(closing(supervisor))
+        supervisor.start()
     return log
 
 

@@ -94,8 +94,9 @@ def plan_access(settings: Settings, address: str | None) -> AccessPlan:
     # The members of a cluster renew their certificates themselves, and would undo a change.
     may_issue = settings.api_cert == pki.certificate and not settings.has_joined_cluster
     creates_ca = may_issue and not any(path.exists() for path in (pki.ca, pki.ca_key, pki.certificate))
-    issues = creates_ca or (may_issue and pki.ca_key.exists() and str(listener.ip) not in _host_names(pki))
-    if not issues:
+    can_add_address = may_issue and pki.ca_key.exists()
+    issues_certificate = creates_ca or (can_add_address and str(listener.ip) not in _host_names(pki))
+    if not issues_certificate:
         # Loading the existing certificate raises UserError if the daemon could not use it.
         TlsFiles("api_listen", settings.api_cert, settings.api_key).context()
     restarts = adds_listener or not _is_listening(listener)
@@ -103,7 +104,7 @@ def plan_access(settings: Settings, address: str | None) -> AccessPlan:
         settings=settings,
         listener=listener,
         creates_ca=creates_ca,
-        issues_certificate=issues,
+        issues_certificate=issues_certificate,
         adds_listener=adds_listener,
         restarts=restarts,
     )
@@ -123,7 +124,7 @@ def enable_access(plan: AccessPlan) -> Access:
         try:
             _restart_with(settings, " ".join((*settings.api_addresses, str(plan.listener))))
         except VswitchctlError:
-            _restart_with(settings, settings.api_listen)
+            _restart_with(settings, settings.api_listen)  # Go back to the previous listen addresses.
             raise
     elif plan.restarts:
         launch.restart(settings, lambda _: None)
@@ -137,8 +138,8 @@ def _restart_with(settings: Settings, api_listen: str) -> None:
 
 def _choose_listener(settings: Settings, configured: list[Listener], address: str | None) -> Listener:
     """Prefer the given address, then one that the daemon listens on, and then the host's main address."""
-    # A loopback address is chosen only if there is no other address, because False is less than True.
-    existing = min(configured, key=lambda listener: listener.ip.is_loopback, default=None)
+    reachable_first = sorted(configured, key=lambda listener: listener.ip.is_loopback)
+    existing = reachable_first[0] if reachable_first else None
     port = DEFAULT_PORT if existing is None else existing.port
     if address is None:
         if existing is not None and not existing.ip.is_unspecified:

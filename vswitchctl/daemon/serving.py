@@ -68,8 +68,8 @@ def serve_api(
 ) -> None:
     """Start the background workers, and serve the API until SIGTERM or SIGINT arrives.
 
-    `local_store` holds this host's topologies, and `site_store` holds all topologies. Close `stack` to stop
-    the workers.
+    `local_store` holds this host's topologies, and `site_store` holds all topologies. `listening` pairs TCP
+    listen addresses with their TLS files. Close `stack` to stop the workers.
     """
     limits = limits_of(settings)
     appctl = Unixctl(place.rundir)
@@ -91,6 +91,7 @@ def serve_api(
         subscribe=notifier.subscribe,
     )
     coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
+    # The monitor and `host` need each other. The lambda runs only after `host` has been assigned below.
     problem_monitor = ProblemMonitor(lambda: find_watched_problems(host, peers, local_store, settings))
     maintenance = Maintenance(settings, local_store, loop, peers)
     host: Host = Host(

@@ -78,8 +78,9 @@ def ship_files(root: Path) -> None:
     """Copy the files to their shipped paths below a root directory. The caller sets the umask to 022."""
     for file in SYSTEM_FILES:
         target = root / file.shipped_path.lstrip("/")
-        for directory in (target.parent, (root / file.path.lstrip("/")).parent):
-            directory.mkdir(parents=True, exist_ok=True)
+        final_path = root / file.path.lstrip("/")  # This differs from `target` for a file in /etc.
+        target.parent.mkdir(parents=True, exist_ok=True)
+        final_path.parent.mkdir(parents=True, exist_ok=True)
         draft = target.with_name(f".{target.name}.new")
         draft.write_bytes((SOURCE_DIRECTORY / file.source).read_bytes())
         draft.chmod(file.mode)

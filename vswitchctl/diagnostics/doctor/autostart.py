@@ -33,53 +33,53 @@ def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookStat
     for name, stored in intent.items():
         topology = stored.topology
         nics = [
-            vm
-            for vm in vm_nics(topology, domains)
-            if vm.domain.autostart and vm.nic.type in TAP_INTERFACE_TYPES
+            vm_nic
+            for vm_nic in vm_nics(topology, domains)
+            if vm_nic.domain.autostart and vm_nic.nic.type in TAP_INTERFACE_TYPES
         ]
         if not nics:
             continue
-        bridges = {
+        neighbour_by_interface = {
             Section.INTERFACES.id(end): neighbour for link in topology.links for end, neighbour in link.ways
         }
-        for vm in nics:
-            bridge = bridges.get(vm.entity, "")
-            exposure = _describe_exposure(vm, hooks)
+        for vm_nic in nics:
+            neighbour = neighbour_by_interface.get(vm_nic.entity, "")
+            exposure = _describe_exposure(vm_nic, hooks)
             # Skip NICs that are linked to a Linux bridge, because they never have ACLs or port security.
-            if exposure is None or not isinstance(topology.nodes.get(bridge), Bridge):
+            if exposure is None or not isinstance(topology.nodes.get(neighbour), Bridge):
                 continue
             yield FindingView(
                 area="libvirt",
                 check="autostart",
                 level="warning",
                 found=(
-                    f"VM '{vm.domain.name}' has autostart and starts unprotected when the host boots. Until "
-                    f"the daemon plugs NIC {vm.nic.mac}, the VM has no ACLs and can reach "
+                    f"VM '{vm_nic.domain.name}' has autostart and starts unprotected when the host boots. "
+                    f"Until the daemon plugs NIC {vm_nic.nic.mac}, the VM has no ACLs and can reach "
                     f"{exposure.reachable}"
                 ),
                 remedy=exposure.remedy,
                 topology=name,
-                entity=vm.entity,
+                entity=vm_nic.entity,
             )
 
 
-def _describe_exposure(vm: VmNic, hooks: HookState) -> _Exposure | None:
+def _describe_exposure(vm_nic: VmNic, hooks: HookState) -> _Exposure | None:
     """Describe what a VM can access while the host boots and the ACLs are not yet installed.
 
     Return None if the VM is isolated during that time.
     """
-    nic = vm.nic
-    if vm.own_network is None:
+    nic = vm_nic.nic
+    if vm_nic.own_network is None:
         return _Exposure(
             "the host" if nic.type == "ethernet" else f"everything on {nic.type} '{nic.source}'",
             "set 'libvirt: true' for the network in the topology file, and use that network as the source of "
             "the NIC in libvirt. Alternatively, start the VM after vswitchctl, and turn autostart off: "
-            f"virsh autostart --disable {vm.domain.name}",
+            f"virsh autostart --disable {vm_nic.domain.name}",
         )
     if nic.refuses_isolation:
         return _Exposure(
             f"the other VMs that wait on network '{nic.source}'",
-            f"delete <port isolated='no'/> from the NIC's XML: virsh edit {vm.domain.name}",
+            f"delete <port isolated='no'/> from the NIC's XML: virsh edit {vm_nic.domain.name}",
         )
     if hooks.missing:
         # The order matters, because libvirt starts no network while SELinux forbids an installed hook.

@@ -53,7 +53,7 @@ def days_left(certificate: CertificateFact, now: float) -> int:
 
 
 def _remedy(certificate: CertificateFact) -> str:
-    """Say how to replace a certificate."""
+    """Say how to replace a certificate. `certificate.home` is the PKI directory for the commands, if any."""
     command = (
         f"VSWITCHCTL_PKI_DIR={certificate.home} vswitchctl pki" if certificate.home else "vswitchctl pki"
     )

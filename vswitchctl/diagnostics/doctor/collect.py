@@ -7,7 +7,9 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.diagnostics.doctor import findings
@@ -65,6 +67,21 @@ DATABASE_TIMEOUT = scaled(3.0)
 """`vswitchctl doctor` waits this many seconds for the reply of a database."""
 
 
+_OWN_NAMESPACE = ""
+"""This stands for the daemon's own network namespace in a `Device`."""
+
+
+class _ForeignCounts(NamedTuple):
+    """The numbers of flows and meters that other programs added, by bridge."""
+
+    flows: Mapping[str, int]
+    meters: Mapping[str, int]
+
+
+def _count_nothing(ovs: ObservedOvs) -> _ForeignCounts:
+    return _ForeignCounts(flows={}, meters={})
+
+
 @dataclass(frozen=True)
 class FactSources:
     """The data sources from which `vswitchctl doctor` reads the state of a host.
@@ -80,7 +97,7 @@ class FactSources:
     ovs: Callable[[], ObservedOvs]
     filtered: Callable[[], frozenset[str]]
     qdiscs: Callable[[], Mapping[str, str]]
-    counts: Callable[[ObservedOvs], tuple[Mapping[str, int], Mapping[str, int]]] = lambda _: ({}, {})
+    counts: Callable[[ObservedOvs], _ForeignCounts] = _count_nothing
     libvirt: Mapping[str, str] = field(default_factory=dict)
     domains: tuple[Domain, ...] = ()
 
@@ -105,16 +122,17 @@ class Doctor:
             with loop.paused():  # Wait for the running reconcile pass to finish or time out.
                 pass
         except Unreachable:  # If the reconcile loop hangs, check the host without using the loop.
-            host_findings = diagnose_without_daemon(self._settings, "", has_health=True)
-            return *hang_findings(loop), *compile_findings(loop), *host_findings
-        host_findings = (
+            direct_findings = diagnose_without_daemon(self._settings, daemon="", has_health=True)
+            return *hang_findings(loop), *compile_findings(loop), *direct_findings
+        return (
             *self._host_findings(),
             *self._check_refused_flows(),
             *self._check_switch(),
             *self._check_tunnel_reports(),
             *boot_findings(loop),
+            *compile_findings(loop),
+            *hang_findings(loop),
         )
-        return *host_findings, *compile_findings(loop), *hang_findings(loop)
 
     def _host_findings(self) -> tuple[FindingView, ...]:
         loop = self._loop
@@ -129,7 +147,7 @@ class Doctor:
             libvirt={uri: domains.silent.get(uri, "") for uri in self._settings.libvirts},
             domains=domains.domains,
         )
-        facts = host_facts(self._settings, sources, "", ping_hosts=False)
+        facts = host_facts(self._settings, sources, daemon="", ping_hosts=False)
         return *findings(facts, has_health=True), *task_findings(loop.host)
 
     @property
@@ -154,24 +172,24 @@ class Doctor:
 
     def _check_refused_flows(self) -> tuple[FindingView, ...]:
         """Return errors for the flows that Open vSwitch refused to install."""
-        findings: list[FindingView] = []
+        errors: list[FindingView] = []
         # Ignore errors here, because an unreachable switch is reported separately.
         with suppress(VswitchctlError), self._loop.paused():
             for name, stored in sorted(self._store.read().items()):
                 for refused in refused_flows(self._loop, stored):
                     entity, source = refused.entities[0]
-                    findings.append(
+                    errors.append(
                         FindingView(
                             area="switch", check="refused flows", level="error", found=refused.found,
                             remedy=refused.remedy, topology=name, entity=entity, source=source,
                         )
                     )  # fmt: skip
-        return tuple(findings)
+        return tuple(errors)
 
-    def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
-        return (
-            {bridge: len(self._loop.flows(bridge).foreign) for bridge in ovs.owned.bridges},
-            {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
+    def _counts(self, ovs: ObservedOvs) -> _ForeignCounts:
+        return _ForeignCounts(
+            flows={bridge: len(self._loop.flows(bridge).foreign) for bridge in ovs.owned.bridges},
+            meters={bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
         )
 
 
@@ -180,7 +198,8 @@ def diagnose_without_daemon(
 ) -> tuple[FindingView, ...]:
     """Run the checks of `vswitchctl doctor` directly on the host, without help from the daemon.
 
-    If the daemon could not be reached, pass the error message in the argument `daemon`.
+    `daemon` is the error message if the daemon could not be reached, and otherwise ''. `has_health` says that
+    the daemon's health monitor is running. The checks that it covers, and the pings, are then skipped.
     """
     with ExitStack() as stack:
         sources = _create_standalone_sources(settings, stack)
@@ -218,13 +237,11 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
         stack.callback(store.close)
         return store.read()
 
-    drivers: list[NetlinkDriver] = []
-
+    @cache  # The first call opens the driver, and later calls reuse it.
     def netlink() -> NetlinkDriver:
-        if not drivers:
-            drivers.append(NetlinkDriver(on_change=lambda: None))
-            stack.callback(drivers[0].close)
-        return drivers[0]
+        driver = NetlinkDriver(on_change=lambda: None)
+        stack.callback(driver.close)
+        return driver
 
     def ovs() -> ObservedOvs:
         driver = OvsdbDriver(settings.ovs_remote, timeout=DATABASE_TIMEOUT)
@@ -252,11 +269,15 @@ def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
 def host_facts(
     settings: Settings, sources: FactSources, daemon: str, *, ping_hosts: bool = True
 ) -> HostFacts:
-    """Collect the host's state for `vswitchctl doctor`. With `ping_hosts`, also ping tunnel peers."""
+    """Collect the host's state for `vswitchctl doctor`. With `ping_hosts`, also ping tunnel peers.
+
+    `daemon` is the error message if the daemon could not be reached, and otherwise ''.
+    """
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
     with Identity(settings.pki_dir).shown():
         database = with_address_facts(database_facts(settings), settings)
+    # Each of these facts stays empty if it cannot be read. `unknown` collects the errors.
     intent: Intent = {}
     mtus: dict[Device, int] = {}
     devices: Mapping[str, HostDevice] = {}
@@ -282,22 +303,14 @@ def host_facts(
         with _record_read_error(unknown, "queues"):
             queued = _check_qdiscs(sources)
         with _record_read_error(unknown, "bonds"):
-            ovs = sources.ovs()
-            managed_ports = ovs.owned.ports
-            bonds = {
-                managed_ports[key].owner: bond for key, bond in ovs.bonds.items() if key in managed_ports
-            }
+            bonds = _bonds_by_owner(sources.ovs())
     with _record_read_error(unknown, "permissions"):
         files += _read_file_facts(settings)
     with _record_read_error(unknown, "certificates"):
         from vswitchctl.pki.authority import certificate_facts  # Defer the slow cryptography import.
 
         certificates += certificate_facts(settings)
-    services = {}
-    for owner_text, problem in service_problems().items():
-        owner = parse_owner(owner_text)
-        if owner:
-            services[owner] = problem
+    services = _service_problems_by_owner()
     restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
     return HostFacts(
         daemon=daemon,
@@ -325,6 +338,20 @@ def host_facts(
     )
 
 
+def _bonds_by_owner(ovs: ObservedOvs) -> dict[Owner, BondState]:
+    managed_ports = ovs.owned.ports
+    return {managed_ports[key].owner: bond for key, bond in ovs.bonds.items() if key in managed_ports}
+
+
+def _service_problems_by_owner() -> dict[Owner, str]:
+    problems = {}
+    for owner_text, problem in service_problems().items():
+        owner = parse_owner(owner_text)
+        if owner:
+            problems[owner] = problem
+    return problems
+
+
 def database_facts(settings: Settings) -> DatabaseFacts:
     """Return the configuration database's status, and the schema version that vswitchctl expects."""
     remote = settings.database_remote()
@@ -346,7 +373,7 @@ def _read_mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
     nodes = [item for stored in intent.values() for item in stored.topology.nodes.items()]
     names = [node.device or name for name, node in nodes if isinstance(node, LinuxBridge)]
     names += [device for _, node in nodes if isinstance(node, Uplink) for device in node.interfaces]
-    return mtus | {("", name): mtu for name, mtu in device_mtus(names).items()}
+    return mtus | {(_OWN_NAMESPACE, name): mtu for name, mtu in device_mtus(names).items()}
 
 
 def _collect_nic_mtus(domains: Iterable[Domain]) -> dict[VifKey, int]:
@@ -360,9 +387,10 @@ def _collect_nic_mtus(domains: Iterable[Domain]) -> dict[VifKey, int]:
 
 def _read_foreign_facts(sources: FactSources, switch: SwitchFacts) -> ForeignFacts:
     ovs = sources.ovs()
-    flows, meters = sources.counts(ovs) if not switch.vswitchd else ({}, {})
+    vswitchd_error = switch.vswitchd
+    counts = _count_nothing(ovs) if vswitchd_error else sources.counts(ovs)
     owned = {key.name for key in ovs.owned.ports}
-    return ForeignFacts(ovs.foreign, flows, meters, sources.filtered() & owned)
+    return ForeignFacts(ovs.foreign, counts.flows, counts.meters, filtered=sources.filtered() & owned)
 
 
 def _check_qdiscs(sources: FactSources) -> dict[str, bool]:

@@ -21,24 +21,13 @@ _finding = partial(FindingView, area="database")
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     database = facts.database
-    if database.unknown:
+    if database.unknown:  # This is the error if the database could not be read.
         yield _finding(
             check="intent database", level="error", found=database.unknown,
             remedy=database.remedy or "start the intent database: sudo vswitchctl up",
         )  # fmt: skip
     else:
-        cluster_faults = (
-            () if database.cluster is None else tuple(faults(database.cluster, database.listening))
-        )
-        # A member that has lost its address would blame the other members.
-        if database.cluster and database.lost_address:
-            shown_faults = tuple(find_local_faults(database.cluster))
-        else:
-            shown_faults = cluster_faults
-        for fault in shown_faults:
-            yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
-        if not any(fault.level == "error" for fault in cluster_faults):
-            yield _check_schema(database)
+        yield from _check_readable_database(database)
     for file in facts.files:
         if file.kind == "database" and file.size > LARGE_DATABASE_BYTES:
             yield _finding(
@@ -49,6 +38,20 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             )
 
 
+def _check_readable_database(database: DatabaseFacts) -> Iterator[FindingView]:
+    """Report the faults of the cluster. Check the schema too, unless the cluster has an error."""
+    cluster = database.cluster
+    all_faults = () if cluster is None else tuple(faults(cluster, database.listening))
+    shown_faults = all_faults
+    if cluster and database.lost_address:
+        # This host no longer has its cluster address, so the other members would wrongly appear faulty.
+        shown_faults = tuple(find_local_faults(cluster))
+    for fault in shown_faults:
+        yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
+    if not any(fault.level == "error" for fault in all_faults):
+        yield _check_schema(database)
+
+
 def _check_schema(database: DatabaseFacts) -> FindingView:
     check = "intent database"
     served = database.served
@@ -57,7 +60,7 @@ def _check_schema(database: DatabaseFacts) -> FindingView:
         return _finding(
             check=check, level="ok", found=f"the database replies at {database.remote} (schema {served})"
         )
-    if parse_version(served or "0") > parse_version(wanted):
+    if parse_version(served or "0") > parse_version(wanted):  # A missing version counts as the oldest.
         remedy = "upgrade this host to the version of vswitchctl that converted the database"
     elif database.cluster is not None and database.cluster.kind == "remote":
         remedy = (

@@ -7,12 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from typing import NamedTuple
 
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.text.plurals import counted
 
 _finding = partial(FindingView, area="foreign", level="warning")
+
+
+class _Effect(NamedTuple):
+    description: str
+    is_harmful: bool
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
@@ -59,13 +65,13 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[FindingView]:
 
 def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
     for mirror in sorted(facts.switch.mirrors, key=lambda mirror: (mirror.bridge, mirror.name, mirror.uuid)):
-        effect, is_error = _mirror_effect(mirror)
+        effect = _mirror_effect(mirror)
         owner = mirror.output_owner
         stored = facts.intent.get(owner.topology) if owner else None
         yield _finding(
             check="mirrors",
-            level="error" if is_error else "warning",
-            found=effect,
+            level="error" if effect.is_harmful else "warning",
+            found=effect.description,
             # Purge the datapath flows, or Open vSwitch 3.1 keeps using the deleted mirror.
             remedy="remove the mirror and the cached datapath flows: "
             f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
@@ -75,7 +81,7 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
+def _mirror_effect(mirror: MirrorFact) -> _Effect:
     """Return a description of a port mirror's effect, and whether that effect is harmful.
 
     A mirror's output port loses its normal traffic. An output VLAN leaks packets to all vswitchctl ports,
@@ -95,26 +101,26 @@ def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
             sentences.append(
                 "The output port also receives copies of packets that tenant isolation or ACLs would block"
             )
-        return ". ".join(sentences), True
+        return _Effect(". ".join(sentences), is_harmful=True)
     if not mirror.output_port and mirror.output_vlan is None:
-        return f"the foreign mirror {name} has no output port on that bridge, so it has no effect", False
+        text = f"the foreign mirror {name} has no output port on that bridge, so it has no effect"
+        return _Effect(text, is_harmful=False)
     output = f"port {mirror.output_port}" if mirror.output_port else f"VLAN {mirror.output_vlan}"
     if not mirror.selects_packets:
-        return (
-            (
-                f"another program created the mirror {name}. The mirror outputs to {output}, but selects no "
-                "packets"
-            ),
-            False,
+        text = (
+            f"another program created the mirror {name}. The mirror outputs to {output}, but selects no "
+            "packets"
         )
+        return _Effect(text, is_harmful=False)
     if mirror.output_vlan is not None and mirror.bridge_has_our_ports:
-        effect = (
+        text = (
             f"another program created the mirror {name}, which floods copies of packets to {output}. Every "
             "port of the bridge receives these copies, because tenant isolation and ACLs do not apply to "
             "them"
         )
-        return effect, True
-    return f"another program created the mirror {name}, which copies packets to {output}", False
+        return _Effect(text, is_harmful=True)
+    text = f"another program created the mirror {name}, which copies packets to {output}"
+    return _Effect(text, is_harmful=False)
 
 
 def _check_flows_and_meters(facts: HostFacts) -> Iterator[FindingView]:

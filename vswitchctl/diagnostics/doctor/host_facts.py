@@ -104,7 +104,8 @@ def _is_clock_synchronised() -> bool | None:
     """
     if Path("/run/systemd/timesync/synchronized").exists():
         return True
-    state = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.create_string_buffer(_TIMEX_SIZE))
+    libc = ctypes.CDLL(None, use_errno=True)
+    state = libc.adjtimex(ctypes.create_string_buffer(_TIMEX_SIZE))
     return None if state < 0 else bool(state != _TIME_ERROR)
 
 
@@ -172,6 +173,7 @@ def absent_addresses(settings: Settings) -> dict[str, str]:
 
 def _parse_address(text: str) -> str:
     """Extract the IP address from 'ADDRESS', 'ADDRESS:PORT' or '[ADDRESS]:PORT'."""
+    # The whole text is tried first, because the end of a bare IPv6 address can look like a port.
     for address in (text, split_socket_address(text).host):
         with contextlib.suppress(ValueError):
             return str(ip_address(address.removeprefix("[").removesuffix("]")))

@@ -75,7 +75,7 @@ def _check_unfiltered_members(views: Sequence[HostView]) -> Iterator[FindingView
 def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
     """Return an error message if the hosts use separate database clusters, and otherwise ''.
 
-    The argument has the form {host name: (database, host address)}.
+    `followed` maps the name of each host to (the database that the host uses, the host's address).
     """
     clusters = group_hosts_by_cluster(followed)
     if len(clusters) < 2:
@@ -99,10 +99,10 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
 def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     """Group the hosts by the UUID of their database cluster.
 
-    The argument is {host name: (database, host address)}. `database` is either a cluster UUID or the address
-    of a database server.
+    `followed` maps the name of each host to (the database that the host uses, the host's address). A member
+    gives the database as its cluster's UUID, and a client as the addresses of its servers. A host whose
+    cluster cannot be identified is left out.
     """
-    # A member reports the UUID of its cluster, whereas a client reports the addresses of its servers.
     cluster_by_member_ip = {
         _strip_port(address): database
         for database, address in followed.values()
@@ -110,16 +110,21 @@ def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str,
     }
     hosts_by_cluster = defaultdict(list)
     for host, (database, _) in sorted(followed.items()):
-        is_client = ":" in database
-        if is_client:
-            first_server_ip = hosts_of(database)[0]
-            cluster = cluster_by_member_ip.get(first_server_ip, "")
-        else:
-            cluster = database
+        cluster = _identify_cluster(database, cluster_by_member_ip)
         if cluster:
             hosts_by_cluster[cluster].append(host)
     # The hosts were added in sorted order, so the clusters are ordered by their first host.
     return {cluster: tuple(hosts) for cluster, hosts in hosts_by_cluster.items()}
+
+
+def _identify_cluster(database: str, cluster_by_member_ip: Mapping[str, str]) -> str | None:
+    """Return the UUID of the cluster to which a host's database belongs, or None if it is unknown."""
+    if not database:
+        return None
+    if _is_cluster_uuid(database):
+        return database
+    first_server_ip = hosts_of(database)[0]
+    return cluster_by_member_ip.get(first_server_ip)
 
 
 def _is_cluster_uuid(database: str) -> bool:

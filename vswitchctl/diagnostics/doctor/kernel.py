@@ -31,10 +31,10 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     yield _check_capabilities(kernel)
     yield _check_clock(kernel)
     yield from _check_sysctls(facts)
-    if kernel.connections is not None and any(
-        bridge.datapath in ("", "system") for bridge in facts.switch.bridges
-    ):
-        yield check_connection_table("kernel", *kernel.connections, "sysctl net.netfilter.nf_conntrack_max")
+    uses_kernel_datapath = any((bridge.datapath or "system") == "system" for bridge in facts.switch.bridges)
+    if kernel.connections is not None and uses_kernel_datapath:
+        used, maximum = kernel.connections
+        yield check_connection_table("kernel", used, maximum, "sysctl net.netfilter.nf_conntrack_max")
 
 
 def _node_kinds(intent: Intent) -> set[str]:

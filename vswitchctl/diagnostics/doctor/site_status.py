@@ -1,7 +1,9 @@
 """Summarise the faults and configuration errors of all hosts in one status report.
 
-A `PartView` is the share of one topology that one host applies. In contrast, the totals in
-`StatusView.parts` count the parts of the network, such as uplinks, that the health checks observe.
+The word "part" has two meanings here:
+
+- A `PartView`, as in the arguments named `parts`, is the share of one topology that one host applies.
+- `StatusView.parts` and `count_parts` count the components, such as uplinks, that health checks observe.
 """
 
 from __future__ import annotations
@@ -35,6 +37,14 @@ class _HostEntity(NamedTuple):
     host: str
     topology: str
     entity: str
+
+
+class _SyncFailure(NamedTuple):
+    """The reason why hosts are not in sync. An empty `topology` stands for all their topologies."""
+
+    topology: str
+    status: Status
+    reason: str
 
 
 def site_status(
@@ -77,6 +87,7 @@ def _without_dhcp_duplicates(
     findings: Iterable[FindingView], faults: Iterable[HealthView]
 ) -> list[FindingView]:
     """Remove the findings of `doctor` about a failed dnsmasq that the health monitor also reports."""
+    # The `check` of such a finding is the name of the dnsmasq process.
     stopped_services = {
         (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
         for fault in faults
@@ -109,20 +120,22 @@ def weigh_status(
         if subject is None or subject.is_concerned(problem.hosts, problem.topology, problem.entity, affected):
             problems.append(problem.model_copy(update={"endpoints": len(affected)}))
     if subject is None:
-        hidden = count_hidden_parts(health, intent)
+        shown_health = health
+        # Declared components can lack a report because of a fault, as those of a dead host do.
+        unreported = count_hidden_parts(health, intent)
     else:
-        hidden = Counter()
-        health = [
+        shown_health = [
             view
             for view in health
             if subject.is_concerned((view.host,), view.topology, view.entity, endpoints.of_part(view))
         ]
+        unreported = Counter()
     update = {
         "healthy": not problems,
         # The sort is stable, so problems with equal numbers stay in the order of their severity.
         "problems": tuple(sorted(problems, key=lambda problem: problem.endpoints, reverse=True)),
-        "parts": tuple(count_parts(health, hidden)),
-        "unchecked": tuple(view for view in health if view.health is Health.UNCHECKED),
+        "parts": tuple(count_parts(shown_health, unreported)),
+        "unchecked": tuple(view for view in shown_health if view.health is Health.UNCHECKED),
         "subjects": () if subject is None else subject.names,
     }
     return status.model_copy(update=update)
@@ -133,9 +146,9 @@ def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int
 
     `generations` comes from this host's database, which can itself be behind the other hosts.
     """
-    newest = Counter(generations)
+    newest = dict(generations)
     for part in parts:
-        newest[part.topology] = max(newest[part.topology], part.generation)
+        newest[part.topology] = max(newest.get(part.topology, 0), part.generation)
 
     def marked(part: PartView) -> PartView:
         if part.status is not Status.IN_SYNC or part.generation == newest[part.topology]:
@@ -148,15 +161,19 @@ def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int
 
 def _links_of_faulty_vms(parts: Iterable[PartView], faults: Iterable[HealthView]) -> set[_HostEntity]:
     """Return the out-of-sync links of all faulty VM interfaces."""
-    ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
+    faulty_ends = {
+        _HostEntity(fault.host, fault.topology, fault.name)
+        for fault in faults
+        if fault.kind == "vm-interface"
+    }
     links = set()
     for part in parts:
-        for status in part.entities:
-            if not Section.LINKS.has(status.entity):
+        for item in part.entities:
+            if not Section.LINKS.has(item.entity):
                 continue
-            link_ends = Section.LINKS.name_of(status.entity).split("--")  # A link is named 'END--END'.
-            if any((part.host, part.topology, end) in ends for end in link_ends):
-                links.add(_HostEntity(part.host, part.topology, status.entity))
+            link_ends = Section.LINKS.name_of(item.entity).split("--")  # A link is named 'END--END'.
+            if any(_HostEntity(part.host, part.topology, end) in faulty_ends for end in link_ends):
+                links.add(_HostEntity(part.host, part.topology, item.entity))
     return links
 
 
@@ -165,23 +182,23 @@ def _sync_problems(parts: Iterable[PartView], faulty_entities: Set[_HostEntity])
 
     Omit problems that a health check has already reported.
     """
-    parts_by_reason: dict[tuple[str, Status, str], list[PartView]] = defaultdict(list)
+    parts_by_failure: dict[_SyncFailure, list[PartView]] = defaultdict(list)
     for part in parts:
         if part.status is not Status.IN_SYNC and not _is_explained(part, faulty_entities):
             # If a host's status is out of date, report one problem for all its topologies.
             topology = "" if part.status is Status.STALE else part.topology
-            parts_by_reason[topology, part.status, part.reason].append(part)
-    for (topology, status, reason), similar_parts in parts_by_reason.items():
+            parts_by_failure[_SyncFailure(topology, part.status, part.reason)].append(part)
+    for failure, similar_parts in parts_by_failure.items():
         hosts = tuple(sorted({part.host for part in similar_parts}))
-        yield _sync_problem(topology, status, reason, hosts)
+        yield _sync_problem(failure.topology, failure.status, failure.reason, hosts)
 
 
 def _is_explained(part: PartView, faulty_entities: Set[_HostEntity]) -> bool:
     """Check whether a health check has reported every object that gives a part its status."""
     unfinished = {
-        _HostEntity(part.host, part.topology, status.entity)
-        for status in part.entities
-        if status.status is part.status
+        _HostEntity(part.host, part.topology, item.entity)
+        for item in part.entities
+        if item.status is part.status
     }
     return bool(unfinished) and unfinished.issubset(faulty_entities)
 

@@ -126,15 +126,15 @@ def _check_offload(switch: SwitchFacts) -> FindingView:
 
 
 def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
-    owned = [bridge for bridge in switch.bridges if bridge.owner is not None]
+    owned = [(bridge, bridge.owner) for bridge in switch.bridges if bridge.owner is not None]
     all_ok = True
-    for bridge in owned:
+    for bridge, owner in owned:
         problems = []
         if bridge.fail_mode != "secure":
             problems.append(f"fail_mode is '{bridge.fail_mode or 'standalone'}'")
         if bridge.controllers:
             problems.append(f"the bridge has other OpenFlow controllers: {', '.join(bridge.controllers)}")
-        if problems and bridge.owner is not None:
+        if problems:
             all_ok = False
             yield _finding(
                 check="bridges",
@@ -144,8 +144,8 @@ def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
                     "find the other program that changes the settings of the bridge. While the vswitchctl "
                     "daemon is running, it restores the correct settings"
                 ),
-                topology=bridge.owner.topology,
-                entity=bridge.owner.entity,
+                topology=owner.topology,
+                entity=owner.entity,
             )
     if all_ok:
         yield _finding(

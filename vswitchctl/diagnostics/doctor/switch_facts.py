@@ -41,28 +41,31 @@ The Port table can be large, so these columns are read only if a managed bridge 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
     """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
     appctl = Unixctl(rundir, REPLY_TIMEOUT)
-    # This becomes the error message if ovs-vswitchd does not reply.
-    vswitchd = ""
+    vswitchd_error = ""
     connections = None
     try:
         appctl("version")
         connections = _read_conntrack_usage(appctl)
     except (Unreachable, UserError) as error:
-        vswitchd = error.message
+        vswitchd_error = error.message
     try:
         tables = select(remote, "Open_vSwitch", COLUMNS, REPLY_TIMEOUT)
         has_mirrors = any(row["mirrors"] and _owner(row) for row in tables["Bridge"])
         mirrors = tuple(_read_mirrors(remote)) if has_mirrors else ()
     except Unreachable as error:
         return SwitchFacts(
-            remote, error.message, vswitchd, start=start_remedy(remote), connections=connections
+            remote,
+            unknown=error.message,
+            vswitchd=vswitchd_error,
+            start=start_remedy(remote),
+            connections=connections,
         )
     root: Row = next(iter(tables["Open_vSwitch"]), {})
     config = root.get("other_config", {})
     ids = root.get("external_ids", {})
     return SwitchFacts(
         remote=remote,
-        vswitchd=vswitchd,
+        vswitchd=vswitchd_error,
         start=start_remedy(remote),
         version=_optional_text(root.get("ovs_version", "")),
         hardware_offload=config.get("hw-offload") == "true",
@@ -77,10 +80,17 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
 
 
 def _find_replaced_file(rundir: Path) -> str:
-    """Check the processes that vswitchctl started. The system restarts its own Open vSwitch."""
-    records = {name: ProgramRecord(rundir / f"{name}.pid") for name in ("ovsdb-server", "ovs-vswitchd")}
-    files = (record.find_replaced_file(name) for name, record in records.items() if record.file.exists())
-    return next(filter(None, files), "")
+    """Return a program or library of the private Open vSwitch that an update has replaced, or ''.
+
+    Only the processes that vswitchctl started have a record. The system restarts its own Open vSwitch.
+    """
+    for program in ("ovsdb-server", "ovs-vswitchd"):
+        record = ProgramRecord(rundir / f"{program}.pid")
+        if record.file.exists():
+            replaced_file = record.find_replaced_file(program)
+            if replaced_file:
+                return replaced_file
+    return ""
 
 
 def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
@@ -88,26 +98,30 @@ def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
     tables = select(remote, "Open_vSwitch", MIRROR_COLUMNS, REPLY_TIMEOUT)
     all_ports = {row["_uuid"]: row for row in tables["Port"]}
     mirrors = {row["_uuid"]: row for row in tables["Mirror"]}
-    for bridge in filter(_owner, tables["Bridge"]):
+    for bridge in filter(_is_managed, tables["Bridge"]):
         ports = {uuid: all_ports[uuid] for uuid in as_list(bridge["ports"])}
         for uuid in as_list(bridge["mirrors"]):
             mirror = mirrors[uuid]
-            # Open vSwitch ignores a mirror's output_vlan if the mirror has an output port.
-            # Open vSwitch ignores a mirror whose output port belongs to another bridge.
-            # See mirror_configure() in vswitchd/bridge.c for how Open vSwitch selects a mirror's output.
+            # Open vSwitch ignores an output port that belongs to another bridge, and ignores the output
+            # VLAN of a mirror that names an output port. See mirror_configure() in vswitchd/bridge.c.
             output = ports.get(_optional_text(mirror["output_port"]))
+            outputs_to_vlan = mirror["output_vlan"] and not mirror["output_port"]
             yield MirrorFact(
                 bridge["name"],
                 uuid,
                 mirror["name"],
                 output_port=output["name"] if output else "",
                 output_owner=_owner(output) if output else None,
-                output_vlan=None if mirror["output_port"] else (mirror["output_vlan"] or None),
+                output_vlan=mirror["output_vlan"] if outputs_to_vlan else None,
                 selects_packets=bool(
                     mirror["select_all"] or mirror["select_src_port"] or mirror["select_dst_port"]
                 ),
-                bridge_has_our_ports=any(map(_owner, ports.values())),
+                bridge_has_our_ports=any(_is_managed(port) for port in ports.values()),
             )
+
+
+def _is_managed(row: Row) -> bool:
+    return _owner(row) is not None
 
 
 def _owner(row: Row) -> Owner | None:

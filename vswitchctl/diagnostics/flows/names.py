@@ -192,7 +192,7 @@ class HostNames:
     @cached_property
     def _acl_set_names(self) -> Mapping[str, Mapping[int, str]]:
         return {
-            name: {number: " + ".join(names) for names, number in number_acl_sets(stored.topology).items()}
+            name: {number: " + ".join(acls) for acls, number in number_acl_sets(stored.topology).items()}
             for name, stored in self.intent.items()
         }
 
@@ -231,24 +231,26 @@ class HostNames:
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
         """Find the interface that uses a conntrack zone on the host of a bridge, or return None.
 
-        The result is (interface, rule number), and the rule number is always 0.
+        The result is (interface, 0). It has the form (object, rule number) in which callers describe the
+        origin of a flow, and 0 means that no rule is involved.
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
         if stored is None:
             return None
-        name = stored.topology.name
-        if bridge in self.here[name]:
+        topology_name = stored.topology.name
+        is_local_bridge = bridge in self.here[topology_name]
+        if is_local_bridge:
             holder = self._zones.holder(zone, self.installed)
         else:
             host = placement(stored.topology).get(bridge) or stored.home
-            holder = HostZones({name: stored}, host).holder(zone)
-        if holder and holder.interface and holder.owner.topology == name:
+            holder = HostZones({topology_name: stored}, host).holder(zone)
+        if holder and holder.interface and holder.owner.topology == topology_name:
             return holder.owner, 0
         return None
 
     def is_inherited(self, bridge: str, number: BridgeNumber, entity: EntityId) -> bool:
-        """Check whether a bridge still has the state of the former holder of one of `entity`'s numbers."""
+        """Check whether a bridge's state for `number` stems from an earlier holder than `entity`."""
         stored = self.intent.get(self.bridge(bridge).owner.topology)
         if stored is None or self.installed is None:
             return False
@@ -297,20 +299,16 @@ class HostNames:
         topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()
         for stored in self._select_topologies(topology):
-            ends = [end for end in stored.topology.endpoints() if name in (end, split_end(end).node)]
-            owners.update(Owner(stored.topology.name, Section.INTERFACES.id(end)) for end in ends)
-            owners.update(
-                Owner(stored.topology.name, Section.LINKS.id(link_name(link)))
-                for link in stored.topology.links
-                if name == link_name(link) or name in link.ends or not set(ends).isdisjoint(link.ends)
-            )
+            owners.update(_find_interfaces_and_links(stored, name))
         return self._port_scope(owners, name, text)
 
-    def _port_scope(self, owners: set[Owner], device: str, text: str) -> Scope:
+    def _port_scope(self, owners: set[Owner], name: str, text: str) -> Scope:
+        """Select the ports of `owners` and the ports called `name`. Errors quote the user's `text`."""
         ports: dict[str, set[int]] = defaultdict(set)
         for key, spec in self.ports.items():
-            is_selected = spec.owner in owners or key.name == device
-            if is_selected and key in self.ofports and key.bridge != device:
+            is_selected = spec.owner in owners or key.name == name
+            # If `name` is a bridge, only the ports that lead to it are wanted, and not its own ports.
+            if is_selected and key in self.ofports and key.bridge != name:
                 ports[key.bridge].add(self.ofports[key])
         if not owners and not ports:
             ends = {end for stored in self.intent.values() for end in stored.topology.endpoints()}
@@ -382,6 +380,18 @@ class HostNames:
             names = {key for stored in self.intent.values() for key in getattr(stored.topology, section)}
             raise NotFound(f"{noun} '{text}' does not exist", _suggest_names(name, names, f"{noun}s"))
         return matches
+
+
+def _find_interfaces_and_links(stored: Stored, name: str) -> Iterator[Owner]:
+    """Yield the interfaces and the links to which the name of an interface, a node or a link refers."""
+    topology = stored.topology
+    ends = [end for end in topology.endpoints() if name in (end, split_end(end).node)]
+    for end in ends:
+        yield Owner(topology.name, Section.INTERFACES.id(end))
+    wanted_ends = {name, *ends}
+    for link in topology.links:
+        if name == link_name(link) or not wanted_ends.isdisjoint(link.ends):
+            yield Owner(topology.name, Section.LINKS.id(link_name(link)))
 
 
 def _split_topology_prefix(text: str) -> tuple[str | None, str]:

@@ -29,8 +29,10 @@ MAX_TEXT_LENGTH = 4096
 """The maximum length of a packet description. Listing every field needs about half this length."""
 
 _IPV6_KEYWORDS = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
-_PROTOCOL_KEYWORDS = {
-    (str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number
+_KEYWORD_BY_NUMBERS = {
+    (ether_type, ip_protocol): keyword
+    for keyword, (ether_type, ip_protocol) in PROTOCOLS.items()
+    if ip_protocol
 }
 _PORT_FIELDS = {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")}
 _METADATA_PREFIXES = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
@@ -40,10 +42,13 @@ _METADATA_PREFIXES = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
 def parse_headers(text: str) -> Headers:
     """Parse a text such as 'tcp,ip_src=10.1.0.22,tcp_dst=80'. Raise UserError if it is invalid."""
     without_in_port, _ = split_in_port(text)
-    known_fields([without_in_port])  # Called only to reject invalid fields.
+    known_fields([without_in_port])  # This call only rejects invalid fields. The headers keep `in_port`.
     words = [word.strip() for word in text.split(",") if word.strip()]
     protocols = {word for word in words if word in PROTOCOLS}
-    headers: Headers = {"ip" if word == "ipv4" else word: "" for word in protocols}
+    headers: Headers = {}
+    for protocol in protocols:
+        keyword = "ip" if protocol == "ipv4" else protocol
+        headers[keyword] = ""
     for word in words:
         if word not in protocols:
             name, _, value = word.partition("=")
@@ -66,7 +71,7 @@ def split_in_port(text: str) -> tuple[str, str]:
             f"use at most {MAX_TEXT_LENGTH} characters",
         )
     words = [word.strip() for word in text.split(",")]
-    ports = [word.partition("=")[2] for word in words if word.startswith("in_port=")]
+    ports = [word.removeprefix("in_port=") for word in words if word.startswith("in_port=")]
     other_words = [word for word in words if not word.startswith("in_port=")]
     return ",".join(other_words), ports[0] if ports else ""
 
@@ -78,8 +83,11 @@ def _canonical_field_name(name: str, value: str, protocols: set[str]) -> str:
     if name in ("nw_src", "nw_dst") and ":" in value:
         name = name.replace("nw", "ipv6")
     if name in ("tp_src", "tp_dst"):
-        word = next(word for word in ("tcp", "udp", "sctp") if {word, f"{word}6"} & protocols)
-        name = name.replace("tp", word)
+        # `known_fields` has already rejected these fields unless the packet has one of these protocols.
+        transport = next(
+            word for word in ("tcp", "udp", "sctp") if word in protocols or f"{word}6" in protocols
+        )
+        name = name.replace("tp", transport)
     if name in REGISTERS or name.startswith(_METADATA_PREFIXES):
         raise UserError(
             f"field '{name}' is not a packet header",
@@ -98,11 +106,13 @@ def _use_protocol_keyword(headers: Headers) -> Headers:
     Open vSwitch rejects `tcp_dst` without the keyword.
     """
     try:
-        pair = str(int(headers["dl_type"], 0)), str(int(headers["nw_proto"], 0))
+        ether_type = int(headers["dl_type"], 0)
+        ip_protocol = int(headers["nw_proto"], 0)
     except (KeyError, ValueError):
         return headers
-    if pair in _PROTOCOL_KEYWORDS:
-        headers = {_PROTOCOL_KEYWORDS[pair]: "", **headers}
+    keyword = _KEYWORD_BY_NUMBERS.get((ether_type, ip_protocol))
+    if keyword is not None:
+        headers = {keyword: "", **headers}
         del headers["dl_type"], headers["nw_proto"]
     return headers
 
@@ -110,6 +120,7 @@ def _use_protocol_keyword(headers: Headers) -> Headers:
 def protocol_word(headers: Headers) -> str:
     """Return the packet's protocol keyword, such as 'tcp' or 'arp', or '' if the headers have none."""
     keywords = [word for word in headers if word in PROTOCOLS]
+    # A keyword that names an IP protocol, such as 'tcp', is preferred to a general one, such as 'ip'.
     for word in keywords:
         _, ip_protocol = PROTOCOLS[word]
         if ip_protocol is not None:

@@ -12,7 +12,13 @@ from operator import and_, or_
 from struct import unpack_from
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.flows.would_match import FIELD_ID_BITS, KnownFields, oxm_fields, would_match
+from vswitchctl.diagnostics.flows.would_match import (
+    ALL_BITS,
+    FIELD_ID_BITS,
+    KnownFields,
+    oxm_fields,
+    would_match,
+)
 from vswitchctl.model.flow import FlowKey, FlowValue, priority, table_id
 from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
@@ -29,7 +35,10 @@ _FULL_MASKS = {
     for header in (field.header, field.action_header)
 }
 _CONJ_ID = CONJ_ID.header & FIELD_ID_BITS
-_CONJUNCTION = b"".join(part for part in conjunction(0, 1, 2).parts if isinstance(part, bytes))[:10]
+_ACTION_HEADER_BYTES = 10
+_SAMPLE_CONJUNCTION = conjunction(conj_id=0, clause=1, clauses=2)
+_ENCODED_SAMPLE = b"".join(part for part in _SAMPLE_CONJUNCTION.parts if isinstance(part, bytes))
+_CONJUNCTION = _ENCODED_SAMPLE[:_ACTION_HEADER_BYTES]
 """An encoded `conjunction` action begins with these bytes.
 
 The clause number, the number of clauses and the conjunction ID follow.
@@ -63,6 +72,8 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
     matching_flows = [(key, value) for key, value in flows if would_match(key[_MATCH_OFFSET:], known)]
     known_bits = {field: _known_bit_mask(field, known) for field in known}
     regular_flows, clauses_by_id = _separate_clauses(matching_flows, known_bits)
+    # First collect the flows that the packet may match, and index those that can hide other flows.
+    # Then drop each candidate that an indexed flow of higher priority hides.
     shadowing = _ShadowIndex()
     candidates = list[FlowKey]()
     for key in regular_flows:
@@ -76,9 +87,9 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
         clauses = clauses_by_id[table_id(key), conj_id]
         # A conjunctive flow is a candidate if the packet may satisfy all of its clauses.
         # It hides other flows only if the packet is certain to satisfy them.
-        if _has_every_clause(clauses):
+        if _may_satisfy_conjunction(clauses):
             candidates.append(key)
-            if _satisfies_all_clauses(clauses, priority(key), open_matches):
+            if _must_satisfy_conjunction(clauses, priority(key), open_matches):
                 shadowing.add(key, open_matches)
     return frozenset(key for key in candidates if not shadowing.is_shadowed(key))
 
@@ -112,9 +123,9 @@ class _ShadowIndex:
 
     def add(self, key: FlowKey, matches: FieldMatches) -> None:
         fields = sorted(matches.items())
-        shape = tuple((field, mask) for field, (_, mask) in fields)
+        shape = tuple((field, mask) for field, (_value, mask) in fields)
+        values = tuple(value for _field, (value, _mask) in fields)
         priorities = self._tables[table_id(key)].setdefault(shape, {})
-        values = tuple(value for _, (value, _) in fields)
         priorities[values] = max(priority(key), priorities.get(values, 0))
 
     def is_shadowed(self, key: FlowKey) -> bool:
@@ -138,11 +149,15 @@ def _values_in_shape(matches: FieldMatches, shape: _Shape) -> _Values | None:
     return tuple(values)
 
 
-def _has_every_clause(clauses: list[_Clause]) -> bool:
-    return bool(clauses) and len({clause.number for clause in clauses}) >= clauses[0].clause_count
+def _may_satisfy_conjunction(clauses: list[_Clause]) -> bool:
+    """Check whether the clauses that the packet may match include every clause number."""
+    if not clauses:
+        return False
+    numbers = {clause.number for clause in clauses}
+    return len(numbers) >= clauses[0].clause_count
 
 
-def _satisfies_all_clauses(clauses: Iterable[_Clause], flow_priority: int, matches: FieldMatches) -> bool:
+def _must_satisfy_conjunction(clauses: Iterable[_Clause], flow_priority: int, matches: FieldMatches) -> bool:
     """Check whether the given field values satisfy every clause of a conjunctive match.
 
     `flow_priority` is the OpenFlow priority of the clauses to check.
@@ -155,7 +170,7 @@ def _satisfies_all_clauses(clauses: Iterable[_Clause], flow_priority: int, match
     }
     if not clause_count_by_number:
         return False
-    required_count = next(iter(clause_count_by_number.values()))
+    required_count = next(iter(clause_count_by_number.values()))  # Every clause states the total.
     return len(clause_count_by_number) == required_count
 
 
@@ -163,9 +178,8 @@ def _decode_match(key: FlowKey) -> FieldMatches:
     """Return the value and the mask of each field that a flow matches."""
     matches = {}
     for field, value, mask in oxm_fields(key[_MATCH_OFFSET:]):
-        is_exact = mask < 0
-        full_mask = _FULL_MASKS.get(field, -1)
-        matches[field] = (value, full_mask if is_exact else mask)
+        is_exact = mask == ALL_BITS
+        matches[field] = (value, _FULL_MASKS.get(field, ALL_BITS) if is_exact else mask)
     return matches
 
 

@@ -26,15 +26,18 @@ class LanPaths:
         as an external machine.
         """
         network = self._find_network(uplink, vid)
-        lans: Mapping[str, str] = self._links.lans.get(network or "", {})
-        if network is None or uplink not in lans:
+        if network is None:
+            return
+        lan_by_uplink: Mapping[str, str] = self._links.lans.get(network, {})
+        if uplink not in lan_by_uplink:
             return
         paths = self._find_paths(network)
         is_multicast = bool(int(mac[:2], 16) & 1)  # The group bit is the lowest bit of the first byte.
         target_switch = None if is_multicast else self._find_switch(network, mac, paths)
-        for peer_uplink, lan in lans.items():
+        for peer_uplink, lan in lan_by_uplink.items():
+            is_peer_on_same_lan = peer_uplink != uplink and lan == lan_by_uplink[uplink]
             bridge = paths.attached.get(peer_uplink)
-            if bridge is None or peer_uplink == uplink or lan != lans[uplink]:
+            if bridge is None or not is_peer_on_same_lan:
                 continue
             leads_to_target = _leads_to_switch(paths, bridge, peer_uplink, target_switch)
             if is_multicast or leads_to_target or mac == self._topology.lan_gateway_mac(network, peer_uplink):
@@ -43,8 +46,9 @@ class LanPaths:
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return the (bridge, uplink) of each remote gateway that could apply NAT to a frame.
 
-        Standby gateways are included, because they can become active at any time. The list is empty unless
-        the frame's outside address belongs to an endpoint of the topology.
+        Standby gateways are included, because they can become active at any time. A frame's outside address
+        is its source if it comes to the NAT gateway from the LAN, and its destination if it leaves through
+        NAT. The list is empty unless that address belongs to an endpoint of the topology.
         """
         network = self._find_network(uplink, vid) or ""
         if not self._has_endpoint_as_outside_address(network, fields):
@@ -53,9 +57,10 @@ class LanPaths:
         return list(self.beyond(uplink, vid, "ff:ff:ff:ff:ff:ff"))
 
     def _has_endpoint_as_outside_address(self, network: str, fields: Mapping[str, str]) -> bool:
-        """Check whether a frame is addressed to NAT, and its outside party is an endpoint in `network`."""
+        """Check whether a frame passes through NAT, and an endpoint in `network` has its outside address."""
         topology = self._topology
         routers = group_routers_by_outside_network(topology).get(network, ())
+        # Between routing and NAT, an outgoing packet has one of these temporary destination addresses.
         next_hop_macs = (
             topology.nat_hop_mac(name, route.via)
             for name in routers

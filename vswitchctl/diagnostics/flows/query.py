@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames, Scope
 from vswitchctl.diagnostics.flows.packet_hits import find_hit_flows
 from vswitchctl.diagnostics.flows.would_match import (
+    ALL_BITS,
     FIELD_ID_BITS,
     KnownFields,
     known_fields,
@@ -74,8 +75,8 @@ class FoundFlow(NamedTuple):
     drift: Drift = ""
 
 
-Rates = Mapping[tuple[str, FlowKey], CountedFlow]
-"""`Rates` holds the previous counters of each flow, from which traffic rates are calculated."""
+EarlierCounters = Mapping[tuple[str, FlowKey], CountedFlow]
+"""The previous counters of the flows, by bridge and flow key. Traffic rates are calculated from them."""
 
 
 class Selection:
@@ -169,11 +170,11 @@ class Selection:
 
         If the topology name is omitted, as in 'networks/red-web', all topologies are searched.
         """
-        names = self._names.intent
+        intent = self._names.intent
         topology, _, entity = text.partition("/")
-        if topology in names:
+        if topology in intent:
             return Scope(frozenset({Owner(topology, EntityId(entity))}))
-        return Scope(frozenset(Owner(name, EntityId(text)) for name in names))
+        return Scope(frozenset(Owner(name, EntityId(text)) for name in intent))
 
 
 def _parse_table_ids(text: str) -> frozenset[int]:
@@ -222,16 +223,18 @@ def _combine_tests(tests: Sequence[FlowTest]) -> FlowTest:
 def _build_rule_test(number: int, stored: Stored) -> FlowTest:
     """Return a filter that accepts only the flows of one numbered rule, such as rule 3 of an ACL.
 
-    The filter recognises the rule from the flow's cookie.
+    The cookie of an ACL rule holds a sequence number that can differ from the rule's number, so such cookies
+    are looked up. Any other cookie holds the rule's number, plus an offset for the kind of rule.
     """
-    rules = [
-        (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
-        for rule_cookie in cookies.rules_of(stored.topology, stored.places)
-    ]
-    acl_rule_cookies = {encoded for rule, encoded in rules if rule == number}
-    acl_prefixes = {encoded[_COOKIE_OWNER] for _, encoded in rules}
+    acl_prefixes = set[bytes]()
+    acl_rule_cookies = set[bytes]()
+    for acl_rule in cookies.rules_of(stored.topology, stored.places):
+        encoded = acl_rule.cookie.to_bytes(8, "big")
+        acl_prefixes.add(encoded[_COOKIE_OWNER])
+        if acl_rule.number == number:
+            acl_rule_cookies.add(encoded)
     # On a router, a rule number can refer to a route, a floating IP or a port forward.
-    router_rule_ids = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
+    router_rule_ids = {number, FLOATING_RULE + number, FORWARD_RULE + number}
     encoded_rule_ids = {
         rule_id.to_bytes(cookies.RULE_BITS // 8, "big")
         for rule_id in router_rule_ids
@@ -277,11 +280,11 @@ def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
     if not tags and not ports:
         return lambda key, value: value[_COOKIE_OWNER] in owner_prefixes
     loads = [_encode_load(NETWORK, tag) for tag in tags] + [_encode_load(OUT_PORT, port) for port in ports]
-    # For each match field, these are the bits that hold the ID (-1 for all), and the IDs in the scope.
+    # For each match field, these are the bits that hold the ID, and the IDs in the scope.
     ids_by_field = {
         NETWORK.field.header & FIELD_ID_BITS: (NETWORK.mask, frozenset(tags)),
         OUT_PORT.field.header & FIELD_ID_BITS: (OUT_PORT.mask, ports),
-        IN_PORT.header & FIELD_ID_BITS: (-1, ports),
+        IN_PORT.header & FIELD_ID_BITS: (ALL_BITS, ports),
     }
 
     def test(key: FlowKey, value: bytes) -> bool:
@@ -328,7 +331,9 @@ def with_zero_counters(key: FlowKey, value: bytes) -> CountedFlow:
     return CountedFlow(key, value, 0, 0, 0.0)
 
 
-def sort_and_paginate(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> Iterator[FoundFlow]:
+def sort_and_paginate(
+    flows: Iterable[FoundFlow], query: FlowQuery, earlier: EarlierCounters
+) -> Iterator[FoundFlow]:
     """Sort and paginate flows as the query specifies.
 
     All flows are held in memory only if the query sorts them and has no limit.
@@ -338,48 +343,48 @@ def sort_and_paginate(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rat
     rank = _build_sort_key(query.sort, earlier)
     if query.after is not None:
         after = query.after
-        flows = (match for match in flows if _flow_position(match) > after)
+        flows = (found for found in flows if _flow_position(found) > after)
     if query.limit is not None:
         return iter(heapq.nsmallest(query.limit, flows, key=rank))
     return iter(sorted(flows, key=rank))
 
 
-def _build_sort_key(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
+def _build_sort_key(sort: str, earlier: EarlierCounters) -> Callable[[FoundFlow], tuple[object, ...]]:
     # The negated keys put the busiest flows first.
     sort_keys: dict[str, Callable[[FoundFlow], float]] = {
-        "packets": lambda match: -match.flow.packets,
-        "bytes": lambda match: -match.flow.octets,
-        "age": lambda match: match.flow.seconds,
-        "rate": lambda match: -_packet_rate(match, earlier),
+        "packets": lambda found: -found.flow.packets,
+        "bytes": lambda found: -found.flow.octets,
+        "age": lambda found: found.flow.seconds,
+        "rate": lambda found: -_packet_rate(found, earlier),
     }
     if sort not in sort_keys:
         return _flow_position
-    return lambda match: (sort_keys[sort](match), *_flow_position(match))
+    return lambda found: (sort_keys[sort](found), *_flow_position(found))
 
 
-def _packet_rate(found: FoundFlow, earlier: Rates) -> float:
+def _packet_rate(found: FoundFlow, earlier: EarlierCounters) -> float:
     packets_per_second, _ = rates(found, earlier)
     return packets_per_second or 0.0
 
 
-def _flow_position(match: FoundFlow) -> FlowPlace:
-    key = match.flow.key
+def _flow_position(found: FoundFlow) -> FlowPlace:
+    key = found.flow.key
     # Sort by bridge, table, descending priority and match.
-    return match.bridge, key[_TABLE], -int.from_bytes(key[_PRIORITY], "big"), key[_MATCH]
+    return found.bridge, key[_TABLE], -int.from_bytes(key[_PRIORITY], "big"), key[_MATCH]
 
 
-def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]:
+def rates(found: FoundFlow, earlier: EarlierCounters) -> tuple[float | None, float | None]:
     """Return the packets and the bytes per second of a flow since its earlier counters were read.
 
     The elapsed time comes from the age of the flow, which the switch measures.
     """
-    former = earlier.get((match.bridge, match.flow.key))
-    if former is None or match.flow.seconds <= former.seconds:
+    earlier_flow = earlier.get((found.bridge, found.flow.key))
+    if earlier_flow is None or found.flow.seconds <= earlier_flow.seconds:
         return None, None
-    seconds = match.flow.seconds - former.seconds
+    seconds = found.flow.seconds - earlier_flow.seconds
     return (
-        round(max(0, match.flow.packets - former.packets) / seconds, 3),
-        round(max(0, match.flow.octets - former.octets) / seconds, 3),
+        round(max(0, found.flow.packets - earlier_flow.packets) / seconds, 3),
+        round(max(0, found.flow.octets - earlier_flow.octets) / seconds, 3),
     )
 
 
@@ -388,36 +393,38 @@ class FlowViewer:
     """Converts the OpenFlow flows of one host to API response objects.
 
     `owners` maps a flow cookie to the object that produced the flow, such as a network or an ACL.
+    `before` holds the counters of an earlier reading, if traffic rates are wanted.
     """
 
     names: HostNames
     owners: Mapping[int, Owner]
-    before: Rates = field(default_factory=dict)
+    before: EarlierCounters = field(default_factory=dict)
     _names_by_bridge: dict[str, Names] = field(default_factory=dict)
     _action_texts: dict[tuple[str, str], str] = field(default_factory=dict)
 
-    def view(self, match: FoundFlow) -> FlowView:
-        decoded = describe(Flow(match.flow.key, match.flow.value))
-        names = self._names_by_bridge.get(match.bridge)
+    def view(self, found: FoundFlow) -> FlowView:
+        decoded = describe(Flow(found.flow.key, found.flow.value))
+        names = self._names_by_bridge.get(found.bridge)
         if names is None:
-            names = self.names.of_bridge(match.bridge)
-            self._names_by_bridge[match.bridge] = names
+            names = self.names.of_bridge(found.bridge)
+            self._names_by_bridge[found.bridge] = names
+        # The owner is None if the cookie is foreign or its object is gone. Rule number 0 means no rule.
         owner, number = cookies.resolve(decoded.cookie, self.owners) or (None, 0)
         if cookies.is_learned(decoded.cookie):
-            owner = self._learned_from(match.bridge, decoded.actions_text)
-        packet_rate, byte_rate = rates(match, self.before)
-        action_description = self._describe_actions(match.bridge, decoded.actions_text)
+            owner = self._learned_from(found.bridge, decoded.actions_text)
+        packet_rate, byte_rate = rates(found, self.before)
+        action_description = self._describe_actions(found.bridge, decoded.actions_text)
         table = decoded.table_name
         words = f"{match_words(decoded.match_text, names)} → {action_description}"
-        if self.names.bridges[match.bridge].controller:  # Our names for tables and registers do not apply.
-            table = str(match.flow.key[_TABLE])
+        if self.names.bridges[found.bridge].controller:  # Our names for tables and registers do not apply.
+            table = str(found.flow.key[_TABLE])
             words = f"{decoded.match_text or 'any packet'} → {decoded.actions_text}"
             owner = None
         return FlowView(
             host=self.names.host,
-            bridge=match.bridge,
+            bridge=found.bridge,
             table=table,
-            table_id=match.flow.key[_TABLE],
+            table_id=found.flow.key[_TABLE],
             priority=decoded.priority,
             match=decoded.match_text,
             actions=decoded.actions_text,
@@ -426,15 +433,15 @@ class FlowViewer:
             entity=owner.text if owner is not None else "",
             rule=cookies.shown_rule(owner, number),
             source=self.names.source(owner, number) if owner is not None else None,
-            packets=match.flow.packets,
-            bytes=match.flow.octets,
+            packets=found.flow.packets,
+            bytes=found.flow.octets,
             packets_per_second=packet_rate,
             bytes_per_second=byte_rate,
-            age=round(match.flow.seconds, 3),
+            age=round(found.flow.seconds, 3),
             idle_timeout=decoded.idle_timeout,
             hard_timeout=decoded.hard_timeout,
-            drift=match.drift,
-        ).at(match.flow.key[_MATCH])
+            drift=found.drift,
+        ).at(found.flow.key[_MATCH])
 
     def _describe_actions(self, bridge: str, actions: str) -> str:
         """Describe actions in words. The result is cached, because many flows have the same actions."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import weakref
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
@@ -19,7 +19,7 @@ from vswitchctl.diagnostics.flows.query import (
     with_zero_counters,
 )
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.flow import CountedFlow, FlowKey, PartedTable
+from vswitchctl.model.flow import CountedFlow, FlowKey, FlowValue, PartedTable
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.handle import LoopHandle
@@ -40,7 +40,8 @@ class FlowService:
         self._loop = loop
         self._reads = SharedFlowReader(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
         # A weak reference to the last lookup tables, which are reused while a caller still holds them.
-        self._names: Callable[[], HostNames | None] = lambda: None
+        # The lambda acts like a dead reference until the first tables are built.
+        self._last_names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
         """Return how many reconcile passes have started and how many have finished.
@@ -59,15 +60,16 @@ class FlowService:
         towards = snapshot.last_pass.desired.towards
         intent = self._store.read()
         ofports = self._loop.ofports()
-        names = self._names()
+        cached = self._last_names()
         holders = snapshot.holders
-        if names is not None:
-            cached_inputs = (names.intent, names.bridges, names.ports, names.ofports)
+        if cached is not None:
+            cached_inputs = (cached.intent, cached.bridges, cached.ports, cached.ofports)
+            # `same` compares by identity, which is fast for these large inputs.
             has_same_inputs = same(cached_inputs, (intent, ovs.bridges, ovs.ports, ofports))
-            if has_same_inputs and (names.towards, names.installed) == (towards, holders):
-                return names
+            if has_same_inputs and (cached.towards, cached.installed) == (towards, holders):
+                return cached
         names = HostNames(intent, ovs.bridges, ovs.ports, ofports, self._loop.host, towards, holders)
-        self._names = weakref.ref(names)
+        self._last_names = weakref.ref(names)
         return names
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
@@ -78,6 +80,7 @@ class FlowService:
         names = self.names()
         selection = Selection(query, names)
         last = self._loop.snapshot().last_pass
+        # A bridge with a user's controller can have installed flows although it has no desired flows.
         bridges = [
             bridge
             for bridge in selection.bridges
@@ -105,25 +108,26 @@ class FlowService:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
         dumps = {bridge: self._reads(bridge) for bridge in bridges} if query.source != "desired" else {}
 
+        def flows_with_drift(bridge: str) -> Iterator[tuple[CountedFlow, Drift]]:
+            owners = selection.owners(bridge)
+            if query.source == "observed":
+                observed_flows = dumps[bridge] if owners is None else dumps[bridge].of(owners)
+                return ((flow, _NO_DRIFT) for flow in observed_flows)
+            desired = last.desired.flows[bridge]
+            if query.source == "diff":
+                return find_drift(desired.whole, dumps[bridge])
+            return ((with_zero_counters(key, value), _NO_DRIFT) for key, value in desired.entries())
+
         def matching_flows() -> Iterator[FoundFlow]:
             for bridge in bridges:
-                whole_tables = {
-                    "observed": ((flow.key, flow.value) for flow in dumps.get(bridge, ())),
-                    "desired": last.desired.flows.get(bridge, PartedTable({})).entries(),
-                }
-                is_selected = selection.on(bridge, whole_tables.get(query.source))
-                pairs: Iterator[tuple[CountedFlow, Drift]]
-                owners = selection.owners(bridge)
+                # `whole_table` shows which flows shadow others. A diff does not exclude shadowed flows.
+                whole_table: Iterable[tuple[FlowKey, FlowValue]] | None = None
                 if query.source == "observed":
-                    observed_flows = dumps[bridge] if owners is None else dumps[bridge].of(owners)
-                    pairs = ((flow, _NO_DRIFT) for flow in observed_flows)
-                elif query.source == "diff":
-                    pairs = find_drift(last.desired.flows[bridge].whole, dumps[bridge])
-                else:
-                    pairs = (
-                        (with_zero_counters(*flow), _NO_DRIFT)
-                        for flow in last.desired.flows[bridge].entries()
-                    )
+                    whole_table = ((flow.key, flow.value) for flow in dumps[bridge])
+                elif query.source == "desired":
+                    whole_table = last.desired.flows.get(bridge, PartedTable({})).entries()
+                is_selected = selection.on(bridge, whole_table)
+                pairs = flows_with_drift(bridge)
                 yield from (
                     FoundFlow(bridge, flow, drift)
                     for flow, drift in pairs

@@ -62,6 +62,9 @@ VID_PRESENT = 0x1000
 _VID_BITS = 12
 _MAC_BYTES = 6
 
+ALL_BITS = -1
+"""This mask selects every bit of a field of any width."""
+
 FIELD_ID_BITS = ~0x1FF
 """These bits of an OXM header identify the field. The lowest nine hold the mask flag and the length."""
 
@@ -131,7 +134,8 @@ def _restrict_protocol(fields: _PossibleValues, keyword: str) -> None:
         _restrict_field(fields, f.IP_PROTO, (MaskedValue(ip_protocol, f.IP_PROTO.full),))
 
 
-NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
+_STATE_FLAGS_WITHOUT_NAT = 0x3F
+NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], mask=_STATE_FLAGS_WITHOUT_NAT)
 """The first packet of a connection has the ct_state flags +new+trk-est-rel-rpl-inv."""
 
 _CONNTRACK_SOURCE_FIELDS = {
@@ -183,7 +187,8 @@ def _add_prerequisites(fields: _PossibleValues, field: Field) -> None:
     """Add the prerequisites of a field. For example, a packet with ip_dst must be an IP packet."""
     for prerequisite in field.prereq:
         implied = FIELDS[prerequisite.field]
-        mask = implied.full if prerequisite.mask < 0 else prerequisite.mask
+        is_exact = prerequisite.mask < 0
+        mask = implied.full if is_exact else prerequisite.mask
         _restrict_field(
             fields, implied, tuple(MaskedValue(value, mask) for value in sorted(prerequisite.values))
         )
@@ -305,8 +310,8 @@ def _parse_masked_integer(name: str, text: str, bits: int) -> MaskedValue:
 def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
     """Yield (field ID, value, mask) for each field of an OXM-encoded match, without validating it.
 
-    The mask is -1 for an exact match. Each field has a 4-byte header, whose last byte is the length of the
-    payload. The payload is the value, or a value and a mask of equal length.
+    The mask is `ALL_BITS` for an exact match. Each field has a 4-byte header, whose last byte is the length
+    of the payload. The payload is the value, or a value and a mask of equal length.
     """
     offset = 0
     end = len(oxm)
@@ -323,7 +328,7 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
             mask = int.from_bytes(oxm[mask_offset : offset + length], "big")
             yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset:mask_offset], "big"), mask
         else:
-            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset : offset + length], "big"), -1
+            yield header & FIELD_ID_BITS, int.from_bytes(oxm[offset : offset + length], "big"), ALL_BITS
         offset += length
 
 

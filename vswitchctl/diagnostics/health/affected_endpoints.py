@@ -18,6 +18,9 @@ from vswitchctl.model.views.status import ProblemView
 _WHOLE_TOPOLOGY = ""
 """The index lists all endpoints of a topology under this entity ID."""
 
+_ANY_HOST = ""
+"""This is the host of an endpoint whose topology runs on any host."""
+
 
 class Endpoint(NamedTuple):
     """An interface of a VM or a namespace. `host` is empty if the topology runs on any host."""
@@ -63,9 +66,12 @@ class Endpoints:
 
     def on_hosts(self, hosts: Iterable[str], topology: str = "") -> set[Endpoint]:
         """Return the endpoints on some hosts, either of one topology or of all."""
-        # An endpoint with an empty host can be on any host.
-        endpoints = set[Endpoint]().union(*(self._by_host.get(host, ()) for host in {*hosts, ""}))
-        return endpoints & self._by_entity[topology, _WHOLE_TOPOLOGY] if topology else endpoints
+        endpoints = set[Endpoint]()
+        for host in {*hosts, _ANY_HOST}:
+            endpoints.update(self._by_host.get(host, ()))
+        if topology:
+            return endpoints & self._by_entity[topology, _WHOLE_TOPOLOGY]
+        return endpoints
 
     def of_entity(self, topology: str, entity: str, hosts: Collection[str] = ()) -> set[Endpoint]:
         """Return the endpoints of an object.
@@ -75,13 +81,12 @@ class Endpoints:
         if topology not in self._intent or not entity:
             return self.on_hosts(hosts, topology)
         declared = self._intent[topology].topology
-        router = declared.routers.get(split_entity(entity).parent) if Section.ROUTERS.has(entity) else None
-        if router:
-            return self._in_networks(topology, router.networks)
-        is_endpoint = Section.NODES.has(entity) and isinstance(
-            declared.nodes.get(split_entity(entity).name), EndpointNode
-        )
-        if is_endpoint or Section.INTERFACES.has(entity) or Section.NETWORKS.has(entity):
+        if Section.ROUTERS.has(entity):
+            router = declared.routers.get(split_entity(entity).parent)
+            if router:
+                return self._in_networks(topology, router.networks)
+        node = declared.nodes.get(split_entity(entity).name) if Section.NODES.has(entity) else None
+        if isinstance(node, EndpointNode) or Section.INTERFACES.has(entity) or Section.NETWORKS.has(entity):
             return self._by_entity[topology, entity]
         return self.on_hosts(hosts, topology)
 
@@ -97,7 +102,9 @@ class Endpoints:
         if part.kind == "dhcp":
             return endpoints & self.on_hosts((part.host,))
         is_lan = part.kind in ("uplink", "bond", "vlan")
-        networks = {*part.networks, *(blockage.network for blockage in part.blocks)} - {""}
+        networks = set(part.networks)
+        networks.update(blockage.network for blockage in part.blocks)
+        networks.discard("")  # A blockage need not name a network.
         # An uplink that carries no network of its own is the underlay, so it affects all networks.
         if is_lan and networks:
             return endpoints & self._in_networks(part.topology, networks)
@@ -110,18 +117,21 @@ class Endpoints:
         faults = group_by_cause(view for view in health if view.is_fault)
         by_root = defaultdict[str, set[Endpoint]](set)
         for cause, root in root_causes(faults).items():
-            by_root[root].update(*map(self.of_part, faults[cause]))
-        return [
-            by_root[problem.cause]
-            if problem.cause in by_root
-            else self.of_entity(problem.topology, problem.entity, problem.hosts)
-            for problem in problems
-        ]
+            for fault in faults[cause]:
+                by_root[root].update(self.of_part(fault))
+        affected = []
+        for problem in problems:
+            if problem.cause in by_root:
+                affected.append(by_root[problem.cause])
+            else:
+                affected.append(self.of_entity(problem.topology, problem.entity, problem.hosts))
+        return affected
 
     def _in_networks(self, topology: str, networks: Iterable[str]) -> set[Endpoint]:
-        return set[Endpoint]().union(
-            *(self._by_entity[topology, Section.NETWORKS.id(name)] for name in networks)
-        )
+        endpoints = set[Endpoint]()
+        for name in networks:
+            endpoints |= self._by_entity[topology, Section.NETWORKS.id(name)]
+        return endpoints
 
     def _forward_targets(self, part: HealthView) -> Iterator[Endpoint]:
         """Yield the endpoints at the blocked targets of a port forward, which are 'ADDRESS[:PORT]'."""

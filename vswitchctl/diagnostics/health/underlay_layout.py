@@ -80,23 +80,28 @@ def layout_of(topology: Topology, home: str) -> Layout:
 
     `home` is the default host.
     """
-    nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
-    if not nodes and not topology.hosts:
-        return Layout({}, {}, {})
-    infrastructure = index_nodes(topology).infrastructure
+    uplink_nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
+    if not uplink_nodes and not topology.hosts:
+        return Layout(uplinks={}, places={}, addresses={})
+    infrastructure_nodes = index_nodes(topology).infrastructure
     switches = remote_switches(topology)
-    places = {name: place for name, place in placement(topology).items() if name in infrastructure}
+    places = {name: place for name, place in placement(topology).items() if name in infrastructure_nodes}
     uplinks = {}
     for link in topology.links:
-        for name, bridge in link.ways:
-            if name not in nodes:
+        for name, bridge in link.ways:  # `ways` has the two ends of the link in both orders.
+            if name not in uplink_nodes:
                 continue
-            node = nodes[name]
+            node = uplink_nodes[name]
             place = places.get(bridge) or home
-            patch = bond_ports(topology.name, name, bridge).patch
-            port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
-            host = switches[place].manager if place in switches else place
-            uplinks[name] = UplinkPlace(topology.name, name, node, place, host, port)
+            bond_patch_port = bond_ports(topology.name, name, bridge).patch
+            uplinks[name] = UplinkPlace(
+                topology=topology.name,
+                name=name,
+                node=node,
+                place=place,
+                host=switches[place].manager if place in switches else place,
+                port=bond_patch_port if node.bonded else PortKey(bridge, node.interfaces[0]),
+            )
     return Layout(uplinks, places, tunnel_addresses(topology))
 
 
@@ -111,12 +116,14 @@ def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | N
 
     No error is raised, because the switch's health check and the sync status already report the failure.
     """
+    switch_loop = loop
     if is_switch(place):
         switch = remote_switches(stored.topology)[place]
-        remote_loop = loop.at(next(iter(switch.sessions)))
-        if remote_loop is loop or not switch.ovsdb:
+        any_bridge = next(iter(switch.sessions))
+        switch_loop = loop.at(any_bridge)
+        # `at` returns the local loop if no loop manages the remote switch.
+        if switch_loop is loop or not switch.ovsdb:
             return None
-        loop = remote_loop
     with suppress(Unreachable):
-        return loop.ovs.read() if loop.ovs.connected else None
+        return switch_loop.ovs.read() if switch_loop.ovs.connected else None
     return None

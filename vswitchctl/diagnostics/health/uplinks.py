@@ -5,8 +5,9 @@ Each kind of uplink, such as a bond, has its own function that evaluates the lin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import TypeVar
 
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, list_layouts, read_switch
@@ -17,6 +18,8 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
+
+_Item = TypeVar("_Item")
 
 UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
 """An `UplinkJudge` is a function that computes the health of one kind of uplink, such as a bond.
@@ -50,7 +53,8 @@ class UplinkObserver:
                 f"the state of uplink {uplink.name} is unknown, because vswitchctl could not read the "
                 f"uplink's port from switch {uplink.place}"
             )
-            return uplink_view(uplink)(health=Health.UNCHECKED, reason=reason)
+            build_view = uplink_view(uplink)
+            return build_view(health=Health.UNCHECKED, reason=reason)
         for judge in self._judges:
             view = judge(uplink, states, ovs)
             if view is not None:
@@ -66,26 +70,35 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
     bond = ovs.bonds.get(uplink.device_port)
     if bond is not None:
         return {member.name: LinkState.UP if member.up else LinkState.NO_CARRIER for member in bond.members}
-    # `ovs.down` omits a port that is up. It holds True for no carrier, and False for a missing device.
-    state = {None: LinkState.UP, True: LinkState.NO_CARRIER, False: LinkState.MISSING}
-    return dict.fromkeys(uplink.node.interfaces, state[ovs.down.get(uplink.device_port)])
+    if uplink.device_port not in ovs.down:
+        state = LinkState.UP
+    elif ovs.down[uplink.device_port]:  # The value says whether the device exists.
+        state = LinkState.NO_CARRIER
+    else:
+        state = LinkState.MISSING
+    return dict.fromkeys(uplink.node.interfaces, state)
 
 
 def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
     """Return a function that builds health reports with the uplink's name and ports filled in."""
+    networks = [network for network in (uplink.node.network, *uplink.node.trunk) if network]
     return partial(
         HealthView,
         topology=uplink.topology,
         entity=uplink.entity,
         kind="bond" if uplink.node.bonded else "uplink",
         name="+".join(uplink.node.interfaces),
-        ports=tuple(dict.fromkeys((uplink.device_port.name, uplink.port.name))),
-        networks=tuple(dict.fromkeys(filter(None, (uplink.node.network, *uplink.node.trunk)))),
+        ports=_without_duplicates([uplink.device_port.name, uplink.port.name]),
+        networks=_without_duplicates(networks),
         cause=uplink.cause,
     )
 
 
 def uplink_blocks(uplink: UplinkPlace) -> tuple[Blockage, ...]:
     """Return the bridge ports that cannot forward traffic while the uplink is down."""
-    ports = dict.fromkeys((uplink.port, uplink.device_port))
+    ports = _without_duplicates([uplink.port, uplink.device_port])
     return tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports)
+
+
+def _without_duplicates(items: Iterable[_Item]) -> tuple[_Item, ...]:
+    return tuple(dict.fromkeys(items))

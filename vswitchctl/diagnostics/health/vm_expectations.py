@@ -111,7 +111,7 @@ def _usable_addresses(interfaces: list[Interface]) -> tuple[str, ...]:
 
 
 def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
-    topology = stored.topology.name
+    topology_name = stored.topology.name
     if not stored.refused_nics:
         return
     joined_by_mac = {nic.mac: nic for nic in effective(stored.joined_nics)}
@@ -122,9 +122,9 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
         joined_nic = joined_by_mac.get(refusal.mac)
         cause = ""
         if joined_nic is not None and joined_nic.problem.startswith(NO_ADDRESS_LEFT):
-            cause = range_cause(topology, joined_nic.network)
+            cause = range_cause(topology_name, joined_nic.network)
         yield RefusedNic(
-            owner=Owner(topology, entity),
+            owner=Owner(topology_name, entity),
             name=f"{node_name}:{refusal.mac}",
             domain=vms[node_name].domain,
             refusal=refusal,

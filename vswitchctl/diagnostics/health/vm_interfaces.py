@@ -5,7 +5,7 @@ docs/design/virtual-machines.md explains the probes.
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -97,12 +97,14 @@ class InterfaceObserver:
 
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
-        self._index = Latest(_DomainIndex)
-        self._ports = Latest(_ports_by_owner)
-        self._reload_queue = deque[str]()
+        # `Latest` wraps a function, and reuses its last result while the argument stays the same.
+        self._index_domains = Latest(_DomainIndex)
+        self._group_ports = Latest(_ports_by_owner)
+        self._reload_queue: list[str] = []
         self._history = VmHistory()
         last_pass = loop.snapshot().last_pass
-        self._history.record(last_pass, last_pass)
+        # Start the history with the VMs that already run. There is no earlier pass to compare with.
+        self._history.record(before=last_pass, after=last_pass)
         loop.watch(self._history)
 
     def observe(self, snapshot: HealthSnapshot) -> list[HealthView]:
@@ -113,13 +115,13 @@ class InterfaceObserver:
         driver = self._loop.domains
         if not parts or driver is None:
             return []
-        domains = self._index(driver.read())
+        domains = self._index_domains(driver.read())
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
         suspect_uuids = _find_vms_to_reload(parts, verdicts, domains)
         if suspect_uuids:
             driver.refresh(self._next_reload_batch(suspect_uuids), READ_TIMEOUT)
-            domains = self._index(driver.read())
+            domains = self._index_domains(driver.read())
             verdicts = [self._judge(part, domains, evidence) for part in parts]
         return [
             _build_health_view(part, verdict, domains, evidence)
@@ -130,15 +132,16 @@ class InterfaceObserver:
         """Return the next batch of VMs to reload from libvirt, in round-robin order."""
         # VMs that are already queued keep their turn, new ones follow, and the batch moves to the end.
         still_queued = [uuid for uuid in self._reload_queue if uuid in uuids]
-        self._reload_queue = deque(dict.fromkeys((*still_queued, *uuids)))
-        batch = list(self._reload_queue)[:MAX_VM_RELOADS]
-        self._reload_queue.rotate(-len(batch))
+        already_queued = set(still_queued)
+        queue = still_queued + [uuid for uuid in uuids if uuid not in already_queued]
+        batch = queue[:MAX_VM_RELOADS]
+        self._reload_queue = queue[MAX_VM_RELOADS:] + batch
         return set(batch)
 
     def _measure(
         self, parts: Sequence[_Expected], domains: _DomainIndex, snapshot: HealthSnapshot
     ) -> _Evidence:
-        evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
+        evidence = _Evidence(snapshot, self._group_ports(snapshot.last_pass.desired))
         plugged = _find_tap_devices(parts, domains)
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
@@ -190,7 +193,8 @@ class InterfaceObserver:
             return Verdict(
                 Health.UNCHECKED, f"the VM has a NIC of type '{nic.type}', which bypasses the switch"
             )
-        if domain.uri in domains.silent and nic.device not in evidence.mtus:
+        has_tap_device = nic.device in evidence.mtus  # Only a device that exists has an MTU.
+        if domain.uri in domains.silent and not has_tap_device:
             return Verdict(Health.UNCHECKED, "the VM has lost its TAP device, and libvirt does not say why")
         verdicts = [
             judge_nic(part, domain.name, nic, domains.own_networks),
@@ -205,7 +209,7 @@ class InterfaceObserver:
     def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
         if not part.interface.ip:
             return WORKING
-        if nic.device not in evidence.senders:
+        if nic.device not in evidence.senders:  # The probes did not cover this device.
             return JUST_STARTED
         verdict = judge_addresses(
             part, evidence.senders[nic.device], self._history.former_addresses(part.mac)
@@ -266,12 +270,14 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
     last_pass = snapshot.last_pass
     outcome = last_pass.outcomes.get(part.owner.topology)
     ports = evidence.ports.get(part.link, ())
-    is_plugged = bool(ports) and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports
-    if outcome is None or is_plugged:
+    has_port_number = bool(ports) and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports
+    if outcome is None or has_port_number:
         return WORKING
+    # Prefer a failure of the link, then the reason why the interface is pending, and then that of the link.
+    reason = outcome.failures.get(part.link) or outcome.pending.get(part.owner)
     remark = outcome.remarks.get(part.link)
-    pending_remark = remark.reason if remark is not None and remark.status == "pending" else ""
-    reason = outcome.failures.get(part.link) or outcome.pending.get(part.owner) or pending_remark
+    if not reason and remark is not None and remark.status == "pending":
+        reason = remark.reason
     if not reason:
         return WORKING
     return Verdict(
@@ -317,8 +323,8 @@ def _build_health_view(
 
 
 def _list_blockages(verdict: Verdict, ports: Sequence[PortKey]) -> tuple[Blockage, ...]:
-    """Describe whether each port loses all packets, large packets, or the packets of one IP version."""
-    loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
+    """Describe which packets each port loses: all, the large ones, or those of one IP version."""
+    loses_packets = verdict.health is Health.DOWN or verdict.max_packet != 0 or verdict.ip_version != 0
     if not loses_packets:
         return ()
     return tuple(

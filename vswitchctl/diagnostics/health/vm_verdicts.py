@@ -11,6 +11,9 @@ from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
 
+_ALL_IP_VERSIONS = 0
+"""This value of `Verdict.ip_version` says that a fault is not limited to IPv4 or IPv6."""
+
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
@@ -29,7 +32,7 @@ class Verdict:
     remedy: str = ""
     lacks_lease: bool = False
     max_packet: int = 0
-    ip_version: int = 0
+    ip_version: int = _ALL_IP_VERSIONS
     explained_by: tuple[str, ...] = ()
     lacks_address: bool = False
 
@@ -63,10 +66,10 @@ def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
 
 def judge_refused_nic(nic: RefusedNic) -> Verdict:
     """Return the health of a running VM's NIC that could not join its network."""
-    _, problem, remedy = nic.refusal
-    remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
+    advice = nic.refusal.remedy
+    remedy = f"{advice[:1].upper()}{advice[1:]}." if advice else "Correct the NIC in the VM's XML."
     causes = (nic.cause,) if nic.cause else ()
-    return Verdict(Health.DOWN, f"the VM has no network: {problem}", remedy, explained_by=causes)
+    return Verdict(Health.DOWN, f"the VM has no network: {nic.refusal.reason}", remedy, explained_by=causes)
 
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
@@ -98,8 +101,9 @@ def judge_nic(
     # For a NIC in the topology file, the file wins over the VM's XML. A different network in the XML is
     # therefore a fault only if the NIC has joined through its XML, or if the XML names one of our networks.
     names_our_network = nic.type == "network" and nic.source in own_networks
-    is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
-    if is_moved and not expected.tag:
+    xml_must_agree = expected.has_joined or names_our_network
+    is_vlan_interface = bool(expected.tag)  # The XML names the network of the NIC, not those of its VLANs.
+    if xml_must_agree and not is_vlan_interface and nic.source != expected.libvirt_network:
         return Verdict(
             Health.DEGRADED,
             (
@@ -150,8 +154,18 @@ def judge_addresses(
     if not missing:
         return WORKING
     missing.sort(key=_ip_version)  # Report IPv4 before IPv6.
-    # If one IP version works, only the other is lost. The value 0 means that the fault affects both.
-    lost_version = _ip_version(missing[0]) if confirmed else 0
+    lost_version = _ip_version(missing[0]) if confirmed else _ALL_IP_VERSIONS
+    return _missing_address_verdict(expected, missing, lost_version, senders, former_addresses)
+
+
+def _missing_address_verdict(
+    expected: ExpectedInterface,
+    missing: list[str],
+    lost_version: int,
+    senders: Collection[str],
+    former_addresses: Collection[str],
+) -> Verdict:
+    """Explain why the `missing` addresses did not reply: the VM uses a wrong address, or it is silent."""
     # If only IPv6 fails, report 'degraded' instead of 'down', because many VMs lack DHCPv6.
     health = Health.DEGRADED if lost_version == 6 else Health.DOWN
     for address in missing:

@@ -64,7 +64,8 @@ def address_views(
 def _find_subnet(topology: Topology, use: _AddressUse) -> str:
     """Return the subnet of the network that contains an address, or '' if there is none."""
     index = index_subnets(topology.networks[use.network].subnets)
-    position = next(iter(index.positions(*Span.of(use.address))), None)
+    containing_positions = index.positions(*Span.of(use.address))
+    position = next(containing_positions, None)
     return "" if position is None else str(index.subnets[position])
 
 
@@ -81,8 +82,7 @@ def subnet_views(
     for use in _list_address_uses(stored, routes, translations):
         if use.kind != "reserved":
             used_spans[use.network].append(Span.of(use.address))
-        # A reservation with a MAC address waits for an absent NIC.
-        elif use.mac:
+        elif use.mac:  # A reservation with a MAC address waits for an absent NIC.
             waiting_spans[use.network].append(Span.of(use.address))
     named_addresses = NamedAddresses(topology)
     for name, network in topology.networks.items():
@@ -92,6 +92,7 @@ def subnet_views(
             subnet_span = Span.of(str(pool.subnet))
             used_here = used.overlapping(subnet_span)
             size = _count_addresses(usable)
+            # An unused address is either reserved or free.
             unused = _count_addresses(without(usable, used_here))
             free = pool.count_free([*used_here, *waiting_spans[name]])
             yield SubnetView(
@@ -214,7 +215,8 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         host = hosts.get(node, "")
         addresses = [strip_prefix_length(text) for text in interface.ip]
         # A DHCP client accepts only one IPv4 address, so the server offers only the first address.
-        further_ipv4 = [address for address in addresses if ":" not in address][1:]
+        ipv4_addresses = [address for address in addresses if ":" not in address]
+        further_ipv4 = ipv4_addresses[1:]
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
             assigned.add((network, address))

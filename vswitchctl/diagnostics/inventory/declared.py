@@ -48,6 +48,7 @@ from vswitchctl.model.views.objects import (
 )
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.dangling_references import exported
 
 AnyView = TypeVar("AnyView")
@@ -75,9 +76,9 @@ class DeclaredService:
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
-        intent, deadlines = self._read_with_deadlines(self._each)
-        remote_states = self._request_remote_states(intent) if everywhere else None
-        return self._build_topology_views(intent, deadlines, remote_states)
+        topologies, deadlines = self._read_with_deadlines(self._each)
+        remote_states = self._request_remote_states(topologies) if everywhere else None
+        return self._build_topology_views(topologies, deadlines, remote_states)
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         """Return a stored topology with its document and the sync status of each object.
@@ -88,9 +89,12 @@ class DeclaredService:
 
         def read() -> list[Stored]:
             stored = self.stored(name)
-            return list_caller_parts({name: stored}) or [stored]
+            visible = list_caller_parts({name: stored})
+            # A topology that the caller's lists would omit is used as it is stored.
+            return visible or [stored]
 
-        return self._build_details(read, everywhere)[0]
+        details = self._build_details(read, everywhere)
+        return details[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         """Return the details of all topologies. Each remote host receives at most one request."""
@@ -98,28 +102,29 @@ class DeclaredService:
 
     def _read_with_deadlines(self, read: Callable[[], list[Stored]]) -> tuple[list[Stored], Deadlines]:
         """Read topologies together with the times by which their generations must be confirmed."""
-        intent, waiting = read_with_unconfirmed(read, self._database.unconfirmed)
-        return intent, {(change.topology, change.generation): change.until for change in waiting}
+        topologies, waiting = read_with_unconfirmed(read, self._database.unconfirmed)
+        return topologies, {(change.topology, change.generation): change.until for change in waiting}
 
     def _build_details(
         self, read: Callable[[], list[Stored]], everywhere: bool
     ) -> tuple[TopologyDetail, ...]:
-        intent, deadlines = self._read_with_deadlines(read)
+        topologies, deadlines = self._read_with_deadlines(read)
         host = self._loop.host
-        remote_states = self._request_remote_states(intent) if everywhere else None
-        states = self._statuses(intent, remote_states)
+        remote_states = self._request_remote_states(topologies) if everywhere else None
+        statuses = self._statuses(topologies, remote_states)
+        views = self._build_topology_views(topologies, deadlines, remote_states)
         details = []
-        for stored, view in zip(
-            intent, self._build_topology_views(intent, deadlines, remote_states), strict=True
-        ):
+        for stored, view in zip(topologies, views, strict=True):
             listed_entities = entities(stored.topology)
             uses_other_hosts = bool(stored.hosts - {host})
             if remote_states is None and uses_other_hosts:
                 local_entities = entities_at(stored, host)
                 listed_entities = tuple(entity for entity in listed_entities if entity in local_entities)
-            status = tuple(states.entity(stored, entity) for entity in listed_entities)
+            entity_statuses = tuple(statuses.entity(stored, entity) for entity in listed_entities)
             details.append(
-                TopologyDetail(view=view, document=exported(stored), tags=dict(stored.tags), entities=status)
+                TopologyDetail(
+                    view=view, document=exported(stored), tags=dict(stored.tags), entities=entity_statuses
+                )
             )
         return tuple(details)
 
@@ -178,20 +183,20 @@ class DeclaredService:
     def links(self) -> tuple[LinkView, ...]:
         """Return each link that has at least one endpoint on this host."""
         last_pass = self._loop.snapshot().last_pass
-        states = Statuses(last_pass)
+        statuses = Statuses(last_pass)
         return tuple(
-            view for stored in self._each_local() for view in link_views(stored, states, self._loop.host)
+            view for stored in self._each_local() for view in link_views(stored, statuses, self._loop.host)
         )
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         """Return all tenants. If `everywhere` is set, their status covers all hosts."""
-        intent = self._each()
-        remote_states = self._request_remote_states(intent) if everywhere else None
-        states = self._statuses(intent, remote_states)
-        owned = owned_by_tenants(*[stored.topology for stored in intent])
+        topologies = self._each()
+        remote_states = self._request_remote_states(topologies) if everywhere else None
+        statuses = self._statuses(topologies, remote_states)
+        owned = owned_by_tenants(*[stored.topology for stored in topologies])
         views: list[TenantView] = []
         for name, tenant_objects in owned.items():
-            views += tenant_views(name, tenant_objects, states)
+            views += tenant_views(name, tenant_objects, statuses)
         return tuple(views)
 
     def list_views(self, build_views: Callable[[Stored], Iterable[AnyView]]) -> tuple[AnyView, ...]:
@@ -205,10 +210,10 @@ class DeclaredService:
 
         The status covers all hosts if `everywhere` is true, and otherwise only this host.
         """
-        intent = self._each()
-        remote_states = self._request_remote_states(intent) if everywhere else None
-        worst = self._statuses(intent, remote_states).worst
-        return tuple(view for stored in intent for view in build_views(stored, worst))
+        topologies = self._each()
+        remote_states = self._request_remote_states(topologies) if everywhere else None
+        worst = self._statuses(topologies, remote_states).worst
+        return tuple(view for stored in topologies for view in build_views(stored, worst))
 
     def networks(self, *, everywhere: bool = False) -> tuple[NetworkView, ...]:
         """Return all networks. If `everywhere` is set, their status covers all hosts."""
@@ -228,48 +233,55 @@ class DeclaredService:
         views = self.list_with_status(build_views, everywhere=everywhere)
         return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
 
-    def _request_remote_states(self, intent: Collection[Stored]) -> RemoteStates | None:
+    def _request_remote_states(self, topologies: Collection[Stored]) -> RemoteStates | None:
         """Request the sync status of the topologies from the other hosts.
 
         Return None if this daemon has no client for other hosts.
         """
         if self._peers is None:
             return None
-        return request_remote_states(intent, self._loop.host, self._database.hosts, self._peers)
+        return request_remote_states(topologies, self._loop.host, self._database.hosts, self._peers)
 
-    def _statuses(self, intent: Collection[Stored], remote_states: RemoteStates | None) -> Statuses:
+    def _statuses(self, topologies: Collection[Stored], remote_states: RemoteStates | None) -> Statuses:
         last_pass = self._loop.snapshot().last_pass
         if remote_states is None:
             return Statuses(last_pass)
         host = self._loop.host
         # For each topology that also uses other hosts, list the objects that are on this host.
         entities_here = {
-            stored.topology.name: entities_at(stored, host) for stored in intent if stored.hosts - {host}
+            stored.topology.name: entities_at(stored, host) for stored in topologies if stored.hosts - {host}
         }
         return Statuses(last_pass, remote_states.entities, entities_here)
 
     def _build_topology_views(
-        self, intent: Sequence[Stored], deadlines: Deadlines, remote_states: RemoteStates | None
+        self, topologies: Sequence[Stored], deadlines: Deadlines, remote_states: RemoteStates | None
     ) -> tuple[TopologyView, ...]:
         last_pass = self._loop.snapshot().last_pass
         if remote_states is None:
-            states = self._reported_states(intent)
+            states = self._reported_states(topologies)
         else:
-            states = {}
-            for stored in intent:
-                view = topology_view(stored, last_pass)
-                local_state = [(view.status, view.reason)] if stored.concerns(self._loop.host) else []
-                state_by_host = remote_states.topologies.get(view.name, {})
-                states[view.name] = merged_state([*local_state, *state_by_host.values()])
-        views = (topology_view(stored, last_pass, states.get(stored.topology.name)) for stored in intent)
+            states = {
+                stored.topology.name: self._state_on_all_hosts(stored, last_pass, remote_states)
+                for stored in topologies
+            }
+        views = (topology_view(stored, last_pass, states.get(stored.topology.name)) for stored in topologies)
         return tuple(
             view.model_copy(update={"confirm_by": deadlines.get((view.name, view.generation))})
             for view in views
         )
 
-    def _reported_states(self, intent: Sequence[Stored]) -> dict[str, State]:
+    def _state_on_all_hosts(self, stored: Stored, last_pass: Pass, remote_states: RemoteStates) -> State:
+        """Merge the (status, reason) pairs of all hosts of a topology into one pair."""
+        local_view = topology_view(stored, last_pass)
+        host_states: list[State] = []
+        if stored.concerns(self._loop.host):
+            host_states.append((local_view.status, local_view.reason))
+        host_states += remote_states.topologies.get(local_view.name, {}).values()
+        return merged_state(host_states)
+
+    def _reported_states(self, topologies: Sequence[Stored]) -> dict[str, State]:
         """Return the last status that its hosts reported for each topology that does not use this host."""
-        absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
+        absent = [stored for stored in topologies if not stored.concerns(self._loop.host)]
         reports = self._database.all_reports() if absent else {}
         states = {}
         for stored in absent:
