@@ -72,7 +72,7 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
         return {member.name: LinkState.UP if member.up else LinkState.NO_CARRIER for member in bond.members}
     if uplink.device_port not in ovs.down:
         state = LinkState.UP
-    elif ovs.down[uplink.device_port]:  # The value says whether the device exists.
+    elif ovs.down[uplink.device_port]:  # The port has worked before, so it has only lost its link.
         state = LinkState.NO_CARRIER
     else:
         state = LinkState.MISSING
