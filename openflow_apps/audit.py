@@ -45,6 +45,25 @@ from vswitchctl.pipeline.tables import AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD, 
 OVERRIDE = DEFERRED_DROP + 5
 """The lowest priority of this app in tables commit_from and commit_to. It is above all flows that drop."""
 
+# Each of these priorities is just above the flows that it overrides.
+_NON_IP_OVERRIDE = UNTRACKABLE + 1
+_INVALID_OVERRIDE = INVALID + 2
+_ECHO_REPLY_OVERRIDE = ENDED + 2
+_OLDER_CONNECTION = OVERRIDE + 10
+
+# The flow priorities in table audit_key, which finds the port or the ICMP type of a packet's entry.
+_KEY_OF_LATER_FRAGMENT = 150
+_KEY_OF_INVALID_SYN_ACK = 140
+_KEY_OF_INVALID = 130
+_KEY_OF_REPLY = 120
+_KEY_OF_TRACKED = 110
+_KEY_OF_PACKET = 100
+_KEY_DEFAULT = 0
+
+# The flow priorities in table audit_learning.
+_LEARN_IP_PEER = 100
+_LEARN_MAC_PEER = 90
+
 # Two flags of the TCP header (RFC 9293 section 3.1).
 SYN = 0x02
 ACK = 0x10
@@ -74,12 +93,14 @@ def _record_actions(direction: Direction, denial: Denial, *, count: bool = True)
 def _override_templates(direction: Direction) -> Iterator[Template]:
     """Yield one flow for each way in which the ACLs of a direction can drop a packet."""
     port: Match = {direction.port_field: Var("port")}
-    yield Template(direction.ct, UNTRACKABLE + 1, port, _record_actions(direction, Denial.NON_IP), NEXT)
+    yield Template(direction.ct, _NON_IP_OVERRIDE, port, _record_actions(direction, Denial.NON_IP), NEXT)
     record_invalid = _record_actions(direction, Denial.INVALID)
-    yield Template(direction.acl, INVALID + 2, {**port, f.CT_STATE: (INV, INV)}, record_invalid, NEXT)
+    yield Template(direction.acl, _INVALID_OVERRIDE, {**port, f.CT_STATE: (INV, INV)}, record_invalid, NEXT)
     if direction.inbound:
         for reply in ECHO_REPLIES:
-            yield Template(direction.acl, ENDED + 2, {**port, **reply, REMEMBERED: 0}, record_invalid, NEXT)
+            echo_reply: Match = {**port, **reply, REMEMBERED: 0}
+            yield Template(direction.acl, _ECHO_REPLY_OVERRIDE, echo_reply, record_invalid, NEXT)
+    # The priorities ascend, so each verdict overrides those before it.
     verdicts: tuple[_Verdict, ...] = (
         # A later packet is not counted, but it creates the entry if the connection is older than the record.
         _Verdict({DENIED: 1}, Denial.CONNECTION, counted=False),
@@ -96,11 +117,21 @@ def _override_templates(direction: Direction) -> Iterator[Template]:
 def _learning_templates(direction: Direction) -> Iterator[Template]:
     """Yield the flows that add entries. The entries outlive these flows, until the daemon has saved them."""
     match: Match = {INTERFACE: Var("interface"), INBOUND: int(direction.inbound)}
-    for version, peer in direction.rule_tables.peer.items():
-        ethertype = FAMILIES.get(version)  # It is None if the peer is a MAC address.
-        specs = [copy_spec(KEY, KEY), copy_spec(ethertype or f.ETH_TYPE, f.ETH_TYPE), copy_spec(peer, peer)]
-        if ethertype:
-            specs.append(copy_spec(f.IP_PROTO, f.IP_PROTO))
+    for family, peer in direction.rule_tables.peer.items():
+        if family in FAMILIES:
+            ethertype = FAMILIES[family]
+            priority = _LEARN_IP_PEER
+            family_match: Match = {f.ETH_TYPE: ethertype}
+            specs = [
+                copy_spec(KEY, KEY),
+                copy_spec(ethertype, f.ETH_TYPE),
+                copy_spec(peer, peer),
+                copy_spec(f.IP_PROTO, f.IP_PROTO),
+            ]
+        else:  # The peer is a MAC address.
+            priority = _LEARN_MAC_PEER
+            family_match = {}
+            specs = [copy_spec(KEY, KEY), copy_spec(f.ETH_TYPE, f.ETH_TYPE), copy_spec(peer, peer)]
         action = learn(
             AUDIT_RECORD,
             priority=1,
@@ -109,8 +140,7 @@ def _learning_templates(direction: Direction) -> Iterator[Template]:
             limit=MAX_ENTRIES,
             delete_learned=False,
         )
-        family: Match = {f.ETH_TYPE: ethertype} if ethertype else {}
-        yield Template(AUDIT_LEARNING, 100 if ethertype else 90, {**match, **family}, [action])
+        yield Template(AUDIT_LEARNING, priority, {**match, **family_match}, [action])
 
 
 def _older_connection_templates(direction: Direction) -> Iterator[Template]:
@@ -120,7 +150,7 @@ def _older_connection_templates(direction: Direction) -> Iterator[Template]:
     """
     for ethertype in IPS:
         match: Match = {direction.port_field: Var("port"), ASKING: 0, **unknown_server_segment(ethertype)}
-        yield Template(direction.commit, OVERRIDE + 10, match, _CLEAR_VERDICT, NEXT)
+        yield Template(direction.commit, _OLDER_CONNECTION, match, _CLEAR_VERDICT, NEXT)
 
 
 @cache
@@ -137,7 +167,7 @@ def _port_templates(covers_in: bool, covers_out: bool) -> TemplateSet:
 def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
     flow_cookie = cookie(acl.owner)
     templates = _port_templates(acl.coverage.covers_in, acl.coverage.covers_out)
-    # Only the hash of the owner remains of a cookie without its first byte and its rule number.
+    # A cookie consists of `MAGIC`, the hash of the owner and a rule number. Extract the hash.
     interface_hash = (flow_cookie ^ MAGIC) >> RULE_BITS
     return templates(
         flow_cookie, port=ofport, interface=interface_hash, learned=cookie(acl.owner, LEARNED_RULE)
@@ -148,44 +178,49 @@ def _port_part(port: SwitchPort) -> Part:
     return Part(port.ofport, (port.ofport, port.acl), _port_flows)
 
 
-def _key_sources() -> Iterator[tuple[int, Match, list[Action]]]:
-    """Yield the priority, the match and the actions of each flow that finds the port or the ICMP type.
+def _key_template(priority: int, match: Match, *actions: Action) -> Template:
+    return Template(AUDIT_KEY, priority, match, list(actions), AUDIT_LEARNING)
 
-    Conntrack is the preferred source, because Open vSwitch hides the ports of a fragment. From lowest to
-    highest priority, the flows match any packet, a tracked packet, a reply and an invalid TCP segment.
+
+def _key_templates() -> Iterator[Template]:
+    """Yield the templates that store a packet's port or ICMP type in the key of its entry.
+
+    Conntrack is the preferred source, because Open vSwitch hides the ports of a fragment.
     """
     valid, mask = f.CT_VALID
-    is_reply = load(REPLY, 1)
+    mark_as_reply = load(REPLY, 1)
     for ethertype, protocol in product(IPS, PORTS):
         packet: Match = {f.ETH_TYPE: ethertype, f.IP_PROTO: protocol}
         tracked: Match = {**packet, f.CT_NW_PROTO: protocol, f.CT_STATE: f.CT_VALID}
         reply: Match = {**tracked, f.CT_STATE: (valid | RPL, mask | RPL)}
-        yield 100, packet, [move(PORTS[protocol], PORT)]
+        yield _key_template(_KEY_OF_PACKET, packet, move(PORTS[protocol], PORT))
         if protocol == f.PROTO_SCTP:  # The userspace datapath does not track SCTP ports.
-            yield 120, reply, [is_reply, move(f.SCTP_SRC, PORT)]
+            yield _key_template(_KEY_OF_REPLY, reply, mark_as_reply, move(f.SCTP_SRC, PORT))
             continue
-        yield 110, tracked, [move(f.CT_TP_DST, PORT)]
-        yield 120, reply, [is_reply, move(f.CT_TP_DST, PORT)]
+        yield _key_template(_KEY_OF_TRACKED, tracked, move(f.CT_TP_DST, PORT))
+        yield _key_template(_KEY_OF_REPLY, reply, mark_as_reply, move(f.CT_TP_DST, PORT))
         if protocol == f.PROTO_TCP:
             # Stray segments of a peer share one entry, because their client ports would fill the record.
             invalid: Match = {**packet, f.CT_STATE: (INV, INV)}
-            yield 130, invalid, [load(DENIAL, Denial.INVALID)]
-            yield 140, {**invalid, f.TCP_FLAGS: (SYN | ACK, SYN | ACK)}, [is_reply, move(f.TCP_SRC, PORT)]
+            yield _key_template(_KEY_OF_INVALID, invalid, load(DENIAL, Denial.INVALID))
+            syn_ack: Match = {**invalid, f.TCP_FLAGS: (SYN | ACK, SYN | ACK)}
+            yield _key_template(_KEY_OF_INVALID_SYN_ACK, syn_ack, mark_as_reply, move(f.TCP_SRC, PORT))
     for ethertype, protocol in zip(IPS, ICMP_TYPES, strict=True):
         packet = {f.ETH_TYPE: ethertype, f.IP_PROTO: protocol}
         request: Match = {**packet, f.CT_NW_PROTO: protocol, f.CT_STATE: (valid, mask | RPL)}
-        yield 100, packet, [move(ICMP_TYPES[protocol], PORT)]
-        yield 110, request, [move(f.CT_TP_SRC, PORT)]
-    yield 0, {}, []
+        yield _key_template(_KEY_OF_PACKET, packet, move(ICMP_TYPES[protocol], PORT))
+        # Conntrack reports the ICMP type in the field of the source port.
+        yield _key_template(_KEY_OF_TRACKED, request, move(f.CT_TP_SRC, PORT))
+    yield _key_template(_KEY_DEFAULT, {})
 
 
 def _shared_flows(owner: Owner) -> Iterator[Entry]:
-    for priority, match, actions in _key_sources():
-        yield Template(AUDIT_KEY, priority, match, actions, AUDIT_LEARNING)(cookie(owner))
+    for template in _key_templates():
+        yield template(cookie(owner))
     # A later fragment has no ports, so it is not recorded.
     for ethertype in IPS:
         later_fragment: Match = {f.ETH_TYPE: ethertype, f.IP_FRAG: LATER_FRAGMENT}
-        yield Template(AUDIT_KEY, 150, later_fragment, [load(KEY, 0)])(cookie(owner))
+        yield Template(AUDIT_KEY, _KEY_OF_LATER_FRAGMENT, later_fragment, [load(KEY, 0)])(cookie(owner))
 
 
 @dataclass(frozen=True)

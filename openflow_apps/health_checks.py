@@ -50,14 +50,18 @@ KNOWN = 100
 """The priority of the ordinary flows in tables classify and check_to."""
 
 # Probes use the source ports from 32768 upwards, of which each probing bridge has an equal range.
+# From its highest bit, a source port thus consists of a 1, the bridge's number and an index into the range.
 _FIRST_PORT = 0x8000
-_PORTS_PER_BRIDGE = _FIRST_PORT // MAX_PROBING_BRIDGES
-_ANY_PROBE_PORT = (_FIRST_PORT, _FIRST_PORT)
-# The bridge's number is in the lowest bits of its MAC address. The mask selects all other bits.
-_MAC_MASK = (1 << 48) - MAX_PROBING_BRIDGES
+_PORT_COUNT = 0x10000 - _FIRST_PORT
+_PORTS_PER_BRIDGE = _PORT_COUNT // MAX_PROBING_BRIDGES
+_ANY_PROBE_PORT = (_FIRST_PORT, _FIRST_PORT)  # This value and mask test the highest bit.
+# Both counts are powers of two, so these are their logarithms.
 _NUMBER_BITS = MAX_PROBING_BRIDGES.bit_length() - 1
-_NUMBER_IN_PORT = Bits(f.TCP_DST, _PORTS_PER_BRIDGE.bit_length() - 1, _NUMBER_BITS, "tcp_dst")
+_INDEX_BITS = _PORTS_PER_BRIDGE.bit_length() - 1
+_NUMBER_IN_PORT = Bits(f.TCP_DST, _INDEX_BITS, _NUMBER_BITS, "tcp_dst")
+# The bridge's number is in the lowest bits of its MAC address. The mask selects all other bits.
 _NUMBER_IN_MAC = Bits(f.ETH_DST, 0, _NUMBER_BITS, "dl_dst")
+_MAC_MASK = (1 << 48) - (1 << _NUMBER_BITS)
 
 _TCP: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IP_PROTO: f.PROTO_TCP}
 
@@ -156,6 +160,7 @@ def _link_flows(links: ProbeLinks) -> Iterator[Flow]:
 
 
 def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
+    """Yield the flows that deliver probes to a target, and that return its replies."""
     network = target.network
     flow_cookie = cookie(network.owner)
     to_target: Match = {**_TCP, f.IPV4_DST: target.address, f.TCP_DST: target.port}
@@ -188,29 +193,30 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
             yield flow(
                 CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=flow_cookie
             )
-    prober = target.prober
-    if prober is not None:
-        mac = network.first_mac + prober.number
-        actions = [
-            load(NETWORK, network.tag),
-            set_field(f.ETH_SRC, mac),
-            set_field(f.ETH_DST, target.mac),
-            set_field(f.IPV4_SRC, target.gateway),
-        ]
-        yield flow(
-            CHECK_FROM,
-            NAMESPACE,
-            {**to_target, f.IN_PORT: prober.ofport},
-            actions,
-            CHECK_TO,
-            cookie=flow_cookie,
-        )
-        actions = [
-            set_field(f.ETH_DST, NAMESPACE_MAC),
-            set_field(f.IPV4_DST, int(NAMESPACE_ADDRESS)),
-            output(prober.ofport),
-        ]
-        yield flow(CHECK_TO, KNOWN, {**reply, f.ETH_DST: mac}, actions, cookie=flow_cookie)
+    if target.prober is not None:
+        yield from _prober_flows(target, target.prober, to_target, reply, flow_cookie)
+
+
+def _prober_flows(
+    target: ProbedTarget, prober: ProbePort, to_target: Match, reply: Match, flow_cookie: int
+) -> Iterator[Flow]:
+    """Yield the flows that translate between the addresses of the probe namespace and of the network."""
+    network = target.network
+    prober_mac = network.first_mac + prober.number
+    from_namespace: Match = {**to_target, f.IN_PORT: prober.ofport}
+    send_as_gateway = [
+        load(NETWORK, network.tag),
+        set_field(f.ETH_SRC, prober_mac),
+        set_field(f.ETH_DST, target.mac),
+        set_field(f.IPV4_SRC, target.gateway),
+    ]
+    yield flow(CHECK_FROM, NAMESPACE, from_namespace, send_as_gateway, CHECK_TO, cookie=flow_cookie)
+    deliver_to_namespace = [
+        set_field(f.ETH_DST, NAMESPACE_MAC),
+        set_field(f.IPV4_DST, int(NAMESPACE_ADDRESS)),
+        output(prober.ofport),
+    ]
+    yield flow(CHECK_TO, KNOWN, {**reply, f.ETH_DST: prober_mac}, deliver_to_namespace, cookie=flow_cookie)
 
 
 @dataclass(frozen=True)

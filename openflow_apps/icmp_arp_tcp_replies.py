@@ -88,6 +88,7 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
         return None
     header_length = _tcp_header_bytes(offset)
     next_seq = (seq + packet.length - header_length) & _SEQUENCE_MASK
+    # `_build_segment` replies to a packet, so the sender's ACK is built as a reply to the reversed packet.
     reverse = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
     return (
         _build_segment(packet, dst_port, src_port, seq=ack, ack=next_seq, flags=_ACK, window=_MAX_WINDOW),
@@ -98,7 +99,7 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
 def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
     """Return an empty TCP ACK in reply to `frame`.
 
-    `older` is subtracted from the acknowledgement number.
+    The acknowledgement number is the frame's sequence number minus `older`.
     """
     packet = read_ip(frame)
     if (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from openflow_apps.acl.gateway_ping import allow_echo_replies, record_commit_action
 from openflow_apps.acl.rules import (
@@ -85,6 +86,11 @@ RELATED = 84
 WITH_HELPER = 81
 ALLOWED = 80
 
+# The priorities in tables acl_from and acl_to that are relative to those in `rules.py`.
+_INVALID_BUT_ALLOWED = INVALID + 1
+_RELATED_PACKET = REPLY - 1
+_ALLOWED_FRAGMENT = REPLY - 2
+
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
 """The server ports that need a conntrack helper: TCP port 21 for FTP, and UDP port 69 for TFTP.
@@ -97,14 +103,14 @@ LATER_FRAGMENT = (2, 2)
 """The ip_frag value and mask that match every fragment except the first. See ovs-fields(7)."""
 
 ENDED_MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
-"""The ct_mark bit that marks a connection as blocked.
+"""The ct_mark bit that marks a connection as blocked, which the flow priorities call `ENDED`.
 
 The bit is set when an ACL denies a packet from the connection's client.
 """
 
 # The values and masks of ct_mark that test `ENDED_MARK`.
-_IS_ENDED = (1, 1)
-_NOT_ENDED = (0, 1)
+_IS_BLOCKED = (1, 1)
+_NOT_BLOCKED = (0, 1)
 
 OPENER_MARK = Bits(f.CT_MARK, 1, 1, "ct_mark")
 """The ct_mark bit that marks a connection as outbound.
@@ -119,12 +125,20 @@ def _match_flags(*flags: int) -> tuple[int, int]:
     return sum(flags), sum(flags)
 
 
+class _CommitFlow(NamedTuple):
+    """The parts of a flow that commits a new connection to conntrack."""
+
+    priority: int
+    match: Match
+    actions: list[Action]
+
+
 class Direction:
     """The ACL tables and flow templates for either inbound or outbound packets.
 
     A packet passes four tables. `ct_table` sends it to conntrack, `set_table` selects the interface's rule
-    set, `acl_table` decides about it, and `commit_table` enforces the decision. A template that has neither
-    actions nor `goto` drops the packet.
+    set, `acl_table` decides about it, and `commit_table` enforces the decision. The attributes `ct`, `set`,
+    `acl` and `commit` hold these tables. A template that has neither actions nor `goto` drops the packet.
 
     `port_field` holds the port of the filtered interface. `RuleTables` explains `peer`.
     """
@@ -153,7 +167,7 @@ class Direction:
         self.of_port = {False: port_templates, True: (*port_templates, drop_non_ip)}
         """The flow templates that send an interface's packets through conntrack and then to its ACLs.
 
-        The key is True for an interface with ACL rules in this direction.
+        The key says whether the interface has ACL rules in this direction. If so, non-IP frames are dropped.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
@@ -172,10 +186,10 @@ class Direction:
 
     def _port_templates(self) -> tuple[Template, ...]:
         """Return the templates that send a port's IP packets to conntrack, and then select its rule set."""
-        of_port: Match = {self.port_field: Var("port")}
+        port_match: Match = {self.port_field: Var("port")}
         to_conntrack = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
-        templates = [Template(self.ct, TRACKED, {**of_port, f.ETH_TYPE: ip}, to_conntrack) for ip in IPS]
-        templates.append(Template(self.set, TRACKED, of_port, [load(ACL_SET, Var("set"))], goto=self.acl))
+        templates = [Template(self.ct, TRACKED, {**port_match, f.ETH_TYPE: ip}, to_conntrack) for ip in IPS]
+        templates.append(Template(self.set, TRACKED, port_match, [load(ACL_SET, Var("set"))], goto=self.acl))
         if self.inbound:
             # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
             to_sender: Match = {f.IN_PORT: Var("port"), OUT_PORT: Var("port")}
@@ -206,25 +220,25 @@ class Direction:
         # Drop invalid packets, and the replies and related packets of a blocked connection.
         yield Template(self.acl, INVALID, {f.CT_STATE: _match_flags(INV)})
         for state_flag in (RPL, REL):
-            yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: _IS_ENDED})
+            yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: _IS_BLOCKED})
         # Allow the other replies and related packets. A new related connection must also be committed.
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(EST, RPL)}, goto=NEXT)
         yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(NEW, REL)}, goto=self.commit)
-        yield Template(self.acl, REPLY - 1, {f.CT_STATE: _match_flags(REL)}, goto=NEXT)
+        yield Template(self.acl, _RELATED_PACKET, {f.CT_STATE: _match_flags(REL)}, goto=NEXT)
         # Later fragments have no ports for a rule to match, so they pass unless their connection is blocked.
         for ip in IPS:
             later_fragment: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER_FRAGMENT}
-            ended: Match = {**later_fragment, f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
-            yield Template(self.acl, ENDED, ended)
-            yield Template(self.acl, REPLY - 2, later_fragment, goto=self.commit)
+            blocked: Match = {**later_fragment, f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_BLOCKED}
+            yield Template(self.acl, ENDED, blocked)
+            yield Template(self.acl, _ALLOWED_FRAGMENT, later_fragment, goto=self.commit)
 
     def _commit_templates(self) -> Iterator[Template]:
         """Yield the flow templates that add allowed connections to conntrack.
 
         The flows also block or unblock an existing connection if the ACL rules have changed.
         """
-        is_open: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _NOT_ENDED}
-        is_blocked: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_ENDED}
+        is_open: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _NOT_BLOCKED}
+        is_blocked: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: _IS_BLOCKED}
         block = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
         unblock = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 0)])
         record_commit = [] if self.inbound else [record_commit_action()]
@@ -243,16 +257,17 @@ class Direction:
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
-    def openings(self, ethertype: int, *more_marks: Action) -> Iterator[tuple[int, Match, list[Action]]]:
-        """Yield the priority, the match and the actions of each flow that commits a new connection."""
+    def openings(self, ethertype: int, *more_marks: Action) -> Iterator[_CommitFlow]:
+        """Yield the parts of each flow that commits the opening (first) packet of a connection."""
         opener_mark = [] if self.inbound else [load(OPENER_MARK, 1)]
         marks = [*opener_mark, load(COMMITTED_MARK, 1), *more_marks]
         new: Match = {f.ETH_TYPE: ethertype, f.CT_STATE: _match_flags(NEW)}
         record_commit = [] if self.inbound else [record_commit_action()]
-        yield ALLOWED, new, [ct(ZONE, commit=True, execute=marks), *record_commit]
+        yield _CommitFlow(ALLOWED, new, [ct(ZONE, commit=True, execute=marks), *record_commit])
         for protocol, (server_field, server_port) in HELPERS.items():
             commit = ct(ZONE, commit=True, execute=marks, helper=server_port)
-            yield WITH_HELPER, {**new, f.IP_PROTO: protocol, server_field: server_port}, [commit]
+            to_server: Match = {**new, f.IP_PROTO: protocol, server_field: server_port}
+            yield _CommitFlow(WITH_HELPER, to_server, [commit])
 
     def _reject_templates(self) -> Iterator[Template]:
         """Yield the flow templates that reject a packet with a TCP reset or an ICMP error.
@@ -272,7 +287,7 @@ class Direction:
                 DENIED: 1,
                 f.ETH_TYPE: ip,
                 f.CT_STATE: _match_flags(EST),
-                f.CT_MARK: _NOT_ENDED,
+                f.CT_MARK: _NOT_BLOCKED,
             }
             yield Template(self.commit, REVOKED_WITH_REPLY, no_longer_allowed, [block, *send_reply])
         # A stateless rule sets REJECTED without DENIED, so its packets never block a connection.
@@ -302,16 +317,16 @@ class Direction:
         return (template(flow_cookie) for template in self._acl_table_templates)
 
     def allow_all(self, number: int, flow_cookie: int) -> Iterator[Flow]:
-        """Yield the flows that allow all inbound or all outbound packets, including invalid packets."""
+        """Yield the flows with which the rule set `number` allows all packets, even invalid ones."""
         match: Match = {ACL_SET: number}
         yield flow(self.acl, OPEN, match, goto=self.commit, cookie=flow_cookie)
         invalid: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
-        yield flow(self.acl, INVALID + 1, invalid, goto=NEXT, cookie=flow_cookie)
+        yield flow(self.acl, _INVALID_BUT_ALLOWED, invalid, goto=NEXT, cookie=flow_cookie)
         if self.inbound:
             yield allow_echo_replies(number, flow_cookie)
 
     def default_deny(self, number: int, flow_cookie: int) -> Flow:
-        """Return a copy of the default deny flow for one rule set, which gives the set its own counters."""
+        """Return a copy of the default deny flow, which gives the rule set `number` its own counters."""
         match: Match = {ACL_SET: number}
         return flow(self.acl, DEFAULT_DENY, match, [load(DENIED, 1)], goto=self.commit, cookie=flow_cookie)
 

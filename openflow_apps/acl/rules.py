@@ -116,8 +116,11 @@ class RuleTables(NamedTuple):
 class _Terms(NamedTuple):
     """The addresses or ports of an ACL rule that have the same mask, such as all /24 prefixes.
 
-    `field` is the packet field to match, and `match` contains its mask with a placeholder value. Each of the
-    `values` replaces the placeholder in one flow. If `field` is None, there is one flow with `match` as is.
+    `field` is the packet field to match, and `match` contains its mask with the placeholder value 0. Each of
+    the `values` replaces the placeholder in one flow.
+
+    If `field` is None, there is one flow with `match` as is, and the single default value only counts that
+    flow. `_Terms({})` therefore matches every packet.
     """
 
     match: Match
@@ -135,21 +138,26 @@ def flows_of_rule(tables: RuleTables, rule: AclRule, number: int, audited: bool 
     the verdict for a single port.
     """
     builder = _RuleFlowBuilder(tables, rule, number, audited)
+    uses_conjunction = False
     for family in rule.families_apart:
         base = _match_protocol(rule, family)
         peers = _group_peers(rule, family, tables.peer)
         ports = _group_ports(rule)
-        if _count_values(peers) > 1 and _count_values(ports) > 1:
-            for position, clauses in enumerate((peers, ports), 1):
-                for terms in clauses:
-                    yield from builder.clause(base, terms, position)
-            continue
-        # At most one of the two lists has several values. The other one becomes part of every match.
-        pairs = product(ports, peers) if _count_values(peers) > 1 else product(peers, ports)
-        for single_term, varying_terms in pairs:
-            yield from builder.verdict({**base, **_match_first_value(single_term)}, varying_terms)
-    if builder.conjunctive:
-        yield from builder.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
+        has_several_peers = _count_values(peers) > 1
+        if has_several_peers and _count_values(ports) > 1:
+            uses_conjunction = True
+            for terms in peers:
+                yield from builder.clause(base, terms, position=1)
+            for terms in ports:
+                yield from builder.clause(base, terms, position=2)
+        else:
+            # At most one of the two lists has several values. The other one becomes part of every match.
+            fixed, varying = (ports, peers) if has_several_peers else (peers, ports)
+            for fixed_term, varying_terms in product(fixed, varying):
+                yield from builder.verdict({**base, **_match_first_value(fixed_term)}, varying_terms)
+    if uses_conjunction:
+        both_clauses_matched: Match = {f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}
+        yield from builder.verdict(both_clauses_matched, _Terms({}))
 
 
 def service_matches(rule: AclRule, family: int) -> Iterator[Match]:
@@ -182,7 +190,6 @@ class _RuleFlowBuilder:
         self._set_number = number
         self._priority = (STATEFUL if rule.stateful else STATELESS) - rule.position
         self._cookie = cookie(rule.owner, rule.place)
-        self.conjunctive = False
 
     def verdict(self, base: Match, terms: _Terms) -> Iterator[Entry]:
         """Yield the flows that allow, deny or reject traffic for the given addresses or port numbers.
@@ -190,41 +197,43 @@ class _RuleFlowBuilder:
         If the rule logs new connections, an extra flow logs the first packet of each connection.
         """
         match = {**base, **terms.match}
-        if self._rule.logs_opening:
-            # The flag +new is added to the state that the rule already requires, if it requires one.
-            value, mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
-            new: Match = {**match, f.CT_STATE: (value | NEW, mask | NEW)}
-            for committed in (0, 1):
-                marked: Match = {
-                    **new,
-                    f.CT_MARK: (committed << COMMITTED_MARK.offset, 1 << COMMITTED_MARK.offset),
-                }
-                yield from self._flows(marked, terms, *self._outcome(log=not committed))
-            not_new: Match = {**match, f.CT_STATE: (value, mask | NEW)}
-            yield from self._flows(not_new, terms, *self._outcome(log=False))
-        else:
-            yield from self._flows(match, terms, *self._outcome(log=self._rule.log))
+        if not self._rule.logs_opening:
+            yield from self._verdict_flows(match, terms, log=self._rule.log)
+            return
+        # The flag +new or -new is added to the state that the rule already requires, if it requires one.
+        state, state_mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
+        new: Match = {**match, f.CT_STATE: (state | NEW, state_mask | NEW)}
+        not_new: Match = {**match, f.CT_STATE: (state, state_mask | NEW)}
+        committed_bit = 1 << COMMITTED_MARK.offset
+        first_packet: Match = {**new, f.CT_MARK: (0, committed_bit)}
+        already_logged: Match = {**new, f.CT_MARK: (committed_bit, committed_bit)}
+        yield from self._verdict_flows(first_packet, terms, log=True)
+        yield from self._verdict_flows(already_logged, terms, log=False)
+        yield from self._verdict_flows(not_new, terms, log=False)
 
-    def _outcome(self, log: bool) -> tuple[list[Action], Table | None]:
-        """Return the actions of the rule's verdict and the next table, which is None for a drop."""
+    def _verdict_flows(self, match: Match, terms: _Terms, *, log: bool) -> Iterable[Entry]:
+        """Return the flows that apply the rule's verdict, and that log the packet if `log` is true."""
         tables = self._tables
         rule = self._rule
         actions: list[Action] = [_DENY] if rule.stateful and not rule.allow else []
-        goto: Table | None = tables.next if rule.allow else None
         if rule.reject:
             actions.append(_REJECT)
         if log:
             actions += [_LOAD_RULE_COOKIE, *tenant_punt(Opcode.LOG, tables.acl)]
+        goto: Table | None
         if rule.stateful or rule.reject:
             goto = tables.commit
-        elif self._audited and not rule.allow:
+        elif rule.allow:
+            goto = tables.next
+        elif self._audited:
             actions.append(load(STATELESS_DENIED, 1))
             goto = tables.commit
-        return actions, goto
+        else:
+            goto = None  # The packet is dropped.
+        return self._flows(match, terms, actions, goto)
 
     def clause(self, base: Match, terms: _Terms, position: int) -> Iterable[Entry]:
         """Return the flows of the first (peers) or the second (ports) clause of the rule's conjunction."""
-        self.conjunctive = True
         match = {**base, **terms.match}
         return self._flows(match, terms, [_CLAUSES[position]], goto=None, conjunction=self._rule.conjunction)
 
@@ -233,6 +242,7 @@ class _RuleFlowBuilder:
     ) -> Iterable[Entry]:
         """Return one flow for each of the given addresses or port numbers."""
         # Addresses and ports become variables, so that flows with other values can share the template.
+        # `shape` is the match with these variables, and `values` collects the value of each variable.
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, match_value in match.items():
             if (
@@ -286,7 +296,10 @@ def _match_icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
 
 
 def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
-    """Group the rule's peers by their kind of address and their mask. A rule without peers matches all."""
+    """Group the rule's peers by their kind of address and their mask. A rule without peers matches all.
+
+    `family` is the IP version of the packets, or `ETHERNET`. A peer's kind is its `AddressTerm.family`.
+    """
     if rule.peers is None:
         return [_Terms({})]
     addresses_by_mask = defaultdict[tuple[int, int], list[int]](list)

@@ -128,58 +128,66 @@ class Stage(NamedTuple):
     def templates(self) -> Iterator[Template]:
         """Yield the templates of the flows that recover TCP connections after conntrack has lost them."""
         yield from self._recreation_templates()
+        # The daemon gets the verdict on its simulated packet, unless the ACLs deny it without `reject`.
         yield Template(self.commit, DROP_SILENTLY, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
         yield Template(self.commit, RULES_CHECKED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
+        for ip in IPS:
+            tcp: Match = {f.ETH_TYPE: ip, f.IP_PROTO: f.PROTO_TCP}
+            yield from self._detection_templates(tcp)
+            yield Template(self.commit, FROM_SERVER, {**unknown_server_segment(ip), MARKS: 0}, goto=self.next)
+            yield from self._probe_reply_templates(tcp)
+
+    def _detection_templates(self, tcp: Match) -> Iterator[Template]:
+        """Yield the templates that send the daemon a denied ACK, which may belong to a lost connection."""
+        denied: Match = {**tcp, DENIED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
+        if self.inbound:
+            denied = {**denied, FLOODED: 0}
+        ack_only = (_ACK, _SYN | _RST | _ACK)
+        new: Match = {f.CT_STATE: (NEW, NEW)}
+        # A denied segment from a client port to a server port starts no recovery.
+        recoverable: tuple[Match, ...] = (
+            {**new, f.TCP_SRC: SERVER_PORTS},
+            {**new, f.TCP_SRC: CLIENT_PORTS, f.TCP_DST: CLIENT_PORTS},
+            {f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)},
+        )
+        for state in recoverable:
+            match: Match = {**denied, **state, f.TCP_FLAGS: ack_only}
+            yield Template(self.commit, FORGOTTEN, match, tenant_punt(Opcode.FORGOTTEN, self.commit))
+
+    def _probe_reply_templates(self, tcp: Match) -> Iterator[Template]:
+        """Yield the templates for a client's reply to a probe.
+
+        A reset is dropped unless the ACL action is `reject`. Every other reply unblocks the connection.
+        """
+        reset: Match = {
+            **tcp,
+            f.TCP_FLAGS: (_RST, _RST),
+            f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK | TOLD),
+        }
+        yield Template(self.commit, RESET, reset)
         clear_marks = [load(_mark_bit(ENDED), 0), load(_mark_bit(ASKED), 0)]
         resume = [ct(ZONE, commit=True, execute=clear_marks)]
         if not self.inbound:
             resume.append(record_commit_action())
-        for ip in IPS:
-            tcp: Match = {f.ETH_TYPE: ip, f.IP_PROTO: f.PROTO_TCP}
-            denied: Match = {**tcp, DENIED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
-            if self.inbound:
-                denied = {**denied, FLOODED: 0}
-            ack_only = (_ACK, _SYN | _RST | _ACK)
-            new: Match = {f.CT_STATE: (NEW, NEW)}
-            # A denied segment from a client port to a server port starts no recovery.
-            recoverable: tuple[Match, ...] = (
-                {**new, f.TCP_SRC: SERVER_PORTS},
-                {**new, f.TCP_SRC: CLIENT_PORTS, f.TCP_DST: CLIENT_PORTS},
-                {f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)},
-            )
-            for state in recoverable:
-                match: Match = {**denied, **state, f.TCP_FLAGS: ack_only}
-                yield Template(self.commit, FORGOTTEN, match, tenant_punt(Opcode.FORGOTTEN, self.commit))
-            yield Template(self.commit, FROM_SERVER, {**unknown_server_segment(ip), MARKS: 0}, goto=self.next)
-            reset: Match = {
-                **tcp,
-                f.TCP_FLAGS: (_RST, _RST),
-                f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK | TOLD),
-            }
-            yield Template(self.commit, RESET, reset)
-            yield Template(
-                self.commit,
-                CONFIRMED,
-                {**tcp, f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)},
-                resume,
-                self.next,
-            )
+        unconfirmed: Match = {**tcp, f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)}
+        yield Template(self.commit, CONFIRMED, unconfirmed, resume, goto=self.next)
 
     def _recreation_templates(self) -> Iterator[Template]:
         """Yield the flow templates that recreate a TCP connection's conntrack entry if it is missing.
 
         The new entry blocks traffic until the client confirms that the connection still exists.
         """
-        opener = 0 if self.inbound else FROM_PORT
-        mark = UNCONFIRMED_MARK | KNOWN | opener
+        outbound_flag = 0 if self.inbound else FROM_PORT
+        mark = UNCONFIRMED_MARK | KNOWN | outbound_flag
         save_reject_flag = move(REJECTED, _mark_bit(TOLD))
         commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), save_reject_flag])
-        unknown: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
+        not_yet_probed: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
         recirculate = ct(ZONE, table=self.set)
         for ip in IPS:
-            lost: Match = {**unknown, f.ETH_TYPE: ip, f.CT_STATE: (NEW, NEW)}
+            lost: Match = {**not_yet_probed, f.ETH_TYPE: ip, f.CT_STATE: (NEW, NEW)}
             yield Template(self.set, LOST, lost, [commit_unconfirmed, recirculate])
-        yield Template(self.set, ALREADY_TRACKED, unknown)
+        # Drop the simulated packet if its connection is not new, because there is nothing to recreate.
+        yield Template(self.set, ALREADY_TRACKED, not_yet_probed)
 
     def unanswered(self) -> Iterator[Template]:
         """Yield the flow template that blocks a TCP server's packets until its client replies to a probe."""
@@ -217,17 +225,21 @@ def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
 
     If the ACL rules forbid the connection, send a TCP reset to the server instead.
     """
-    segment = build_reverse_segment(packet.data)
+    probe = build_reverse_segment(packet.data)
     denied = packet.register(DENIED)
     client_is_remote = packet.table == COMMIT_TO.id
     port = packet.register(OUT_PORT) if client_is_remote else packet.in_port
-    frame = reject(segment) if denied and segment is not None else segment
+    if probe is None:
+        return
+    if denied:
+        frame = reject(probe)  # The reset replies to the probe, so it goes to the server.
+        receiver_is_remote = not client_is_remote
+    else:
+        frame = probe
+        receiver_is_remote = client_is_remote
     if frame is None:
         return
     network = {NETWORK: packet.register(NETWORK)}
-    # A probe goes to the client, whereas a reset goes the opposite way, to the server.
-    server_is_remote = not client_is_remote
-    receiver_is_remote = server_is_remote if denied else client_is_remote
     if receiver_is_remote:
         yield continue_in(GATEWAY, frame, network, in_port=port)
     else:

@@ -80,8 +80,8 @@ def _to_service_template(match: Match, *actions: Action) -> Template:
 
 _FROM_PORT: Match = {f.IN_PORT: Var("port")}
 _FROM_OWN_ADDRESS = {
-    version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=NEXT)
-    for version, ip, field in ((4, _V4, f.IPV4_SRC), (6, _V6, f.IPV6_SRC))
+    4: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_V4, f.IPV4_SRC: Var("address")}, goto=NEXT),
+    6: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_V6, f.IPV6_SRC: Var("address")}, goto=NEXT),
 }
 # Allow the unspecified IPv6 source address (::), because duplicate address detection uses it.
 # Allowing the unspecified address is safe, because Linux never forwards packets from it.
@@ -113,11 +113,14 @@ _SOLICIT_ALL_ROUTERS = Template(
 )
 # Redirect DNS queries for the gateway's IP address to the DNS service.
 _DNS_TO_GATEWAY = {
-    version: [
-        _to_service_template({**ip, field: Var("address"), **protocol, port: DNS_PORT})
-        for protocol, port in ((_UDP, f.UDP_DST), (_TCP, f.TCP_DST))
-    ]
-    for version, ip, field in ((4, _V4, f.IPV4_DST), (6, _V6, f.IPV6_DST))
+    4: [
+        _to_service_template({**_V4, f.IPV4_DST: Var("address"), **_UDP, f.UDP_DST: DNS_PORT}),
+        _to_service_template({**_V4, f.IPV4_DST: Var("address"), **_TCP, f.TCP_DST: DNS_PORT}),
+    ],
+    6: [
+        _to_service_template({**_V6, f.IPV6_DST: Var("address"), **_UDP, f.UDP_DST: DNS_PORT}),
+        _to_service_template({**_V6, f.IPV6_DST: Var("address"), **_TCP, f.TCP_DST: DNS_PORT}),
+    ],
 }
 _NEIGHBOUR_SOLICITATION = _to_service_template(
     {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ICMPV6_CODE: 0, f.ND_TARGET: Var("address")}
@@ -138,8 +141,8 @@ _REDIRECT_TO_GATEWAY = Template(
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
-# The DHCP service shares the gateway's IP address, so its ND replies may go to the gateway.
-# Redirect ND replies about link-local addresses, because only the DHCP service requests them.
+# The DHCP service shares the gateway's IP address, so replies to its solicitations may go to the gateway.
+# Redirect the replies about link-local addresses, because only the DHCP service asks for such addresses.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""

@@ -83,6 +83,7 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
         if served.version == 4
     }
     flow_cookie = cookie(service.owner)
+    # "learned" is the cookie of the flows that the action `record_refused_mac` adds.
     variables = {"network": service.tag, "learned": cookie(bridge, LEARNED_RULE)}
     if not server_macs:
         return

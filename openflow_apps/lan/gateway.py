@@ -166,17 +166,18 @@ _ANNOUNCEMENT: dict[int, Match] = {
     4: {**_ARP, f.ARP_TPA: Var("address")},
     6: {**_ADVERTISEMENT, f.ETH_DST: _MULTICAST},
 }
-_REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
+_ARP_REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
 _SOLICITATION: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NS}
-_OTHER_FRAMES = _output_templates(FROM_GATEWAY, {})
-_ARPS = _output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
-_ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
-_GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
+# These templates send a frame to the LAN. Their key is True for a tagged network too.
+_SEND_OTHER_FRAME = _output_templates(FROM_GATEWAY, {})
+_SEND_ARP = _output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
+_SEND_ADVERTISEMENT = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
+_SEND_GRATUITOUS_ARP = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
 # Keep the gateway's IP address out of the ARP and ND requests that go to the LAN.
 # Send ARP requests from 0.0.0.0, which all operating systems accept (RFC 5227 section 1.1).
 # Send neighbour solicitations from a link-local address.
-_ARP_PROBES = _output_templates(REQUEST, _REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
-_LOCAL_SOLICITATIONS = _output_templates(
+_SEND_ARP_PROBE = _output_templates(REQUEST, _ARP_REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
+_SEND_SOLICITATION = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
 )
 _DROP_ANNOUNCEMENT = {
@@ -214,7 +215,8 @@ def _divide_addresses(gateway: LanGateway) -> tuple[list[tuple[int, int]], list[
 def gateway_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
     """Yield the flows that connect the gateway of one network to one uplink.
 
-    `next_table` is the table in which the frames from the uplink continue.
+    `next_table` is the table in which the frames from the uplink continue. `gateway.gateway` is the MAC
+    address that all hosts share, and `gateway.mac` is this host's MAC address on the LAN.
     """
     flow_cookie = cookie(gateway.owner)
     uplink = {"port": gateway.ofport, "network": gateway.tag}
@@ -241,13 +243,13 @@ def _sending_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]:
     tagged = gateway.vid is not None
     variables = _sending_variables(gateway)
     versions = {version for version, _ in gateway.addresses}
-    yield _OTHER_FRAMES[tagged](flow_cookie, **variables)
+    yield _SEND_OTHER_FRAME[tagged](flow_cookie, **variables)
     if 4 in versions:
-        yield _ARPS[tagged](flow_cookie, **variables)
-        yield _ARP_PROBES[tagged](flow_cookie, **variables)
+        yield _SEND_ARP[tagged](flow_cookie, **variables)
+        yield _SEND_ARP_PROBE[tagged](flow_cookie, **variables)
     if 6 in versions:
-        yield _ADVERTISEMENTS[tagged](flow_cookie, **variables)
-        yield _LOCAL_SOLICITATIONS[tagged](flow_cookie, **variables, address=link_local(gateway.mac))
+        yield _SEND_ADVERTISEMENT[tagged](flow_cookie, **variables)
+        yield _SEND_SOLICITATION[tagged](flow_cookie, **variables, address=link_local(gateway.mac))
 
 
 def _announcement_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]:
@@ -255,18 +257,24 @@ def _announcement_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]
     uplink = {"port": gateway.ofport, "network": gateway.tag}
     tagged = gateway.vid is not None
     variables = _sending_variables(gateway)
-    for version, address in gateway.addresses:
-        if version == 6:
-            yield _ANNOUNCED_BY_ANOTHER(flow_cookie, **uplink, address=address)
+    ipv6_addresses = [address for version, address in gateway.addresses if version == 6]
     announced_ips, suppressed_ips = _divide_addresses(gateway)
+
+    # Every host ignores the other hosts' IPv6 advertisements, and sends its own gratuitous ARP.
+    for address in ipv6_addresses:
+        yield _ANNOUNCED_BY_ANOTHER(flow_cookie, **uplink, address=address)
     for version, address in announced_ips:
         if version == 4:
-            yield _GRATUITOUS[tagged](flow_cookie, **variables, address=address)
+            yield _SEND_GRATUITOUS_ARP[tagged](flow_cookie, **variables, address=address)
+
+    # A standby host drops frames for the shared MAC address. One flow stops all its IPv6 announcements.
     is_standby_host = not gateway.answers
     if is_standby_host:
         yield _DROP_ON_STANDBY(flow_cookie, **uplink, gateway=gateway.gateway)
-        if any(version == 6 for version, _ in gateway.addresses):
+        if ipv6_addresses:
             yield _DROP_ANNOUNCEMENT[6](flow_cookie, **uplink, gateway=gateway.gateway)
+
+    # A host neither answers requests nor sends gratuitous ARP for the addresses of other hosts.
     for version, address in suppressed_ips:
         yield _DROP_REQUEST[version](flow_cookie, **uplink, address=address)
         if version == 4:
@@ -302,9 +310,9 @@ def _uplink_flows(port: SwitchPort, next_table: Table) -> Iterator[Flow]:
     yield _DROP_FORGED_HEARTBEAT(flow_cookie, port=port.ofport)
     for membership in port.memberships:
         if membership.gateway:
-            vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
+            vlan_variables = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
             tagged = membership.vid is not None
-            yield _PLAIN[tagged](flow_cookie, network=membership.tag, port=port.ofport, **vid)
+            yield _PLAIN[tagged](flow_cookie, network=membership.tag, port=port.ofport, **vlan_variables)
 
 
 def _heartbeat_copy(uplink: int, vid: int | None, mac: int) -> Action:

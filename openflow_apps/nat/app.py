@@ -123,6 +123,7 @@ Both flags are checked, because the kernel and userspace datapaths set different
 _NEW_WITHOUT_TRANSLATION = (0x01, 0xC1)  # +new-snat-dnat
 _ONE_ADDRESS = 0xFFFFFFFF
 _ONE_PORT = 0xFFFF
+_THIS_HOST = 0  # This value replaces the MAC address of a translating host if that host is the local one.
 _OF_ROUTER: Match = {ROUTER: Var("router"), **IPV4}
 
 
@@ -221,7 +222,9 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
     The lowest bits of the client's address select the pool address. Conntrack's 'persistent' flag is not
     used, because userspace conntrack ignores it (nat_range_hash in lib/conntrack.c, Open vSwitch 3.1).
     """
-    templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, available_helpers(router))
+    # A share is a value of the lowest address bits. The number of shares is a power of two.
+    share_mask = pool.shares - 1
+    templates = _address_templates(OUTBOUND, ANY, share_mask, available_helpers(router))
     flow_cookie = cookie(router.owner, SOURCE_RULE)
     for share in range(pool.shares):
         yield from _fill_templates(
@@ -259,7 +262,7 @@ def _after_outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     for address, length in router.prefixes:
         match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
         other_host_mac = _translating_host_mac(router, address, length)
-        if other_host_mac:
+        if other_host_mac != _THIS_HOST:
             relay = [*_address_to_host(router, other_host_mac), clear_in_port()]
             yield flow(NAT_OUT_DONE, TO_OUTER, match, relay, CT_TO, cookie=flow_cookie)
         else:
@@ -282,10 +285,11 @@ def _outer_route_flows(router: SwitchNat) -> Iterator[Flow]:
     flow_cookie = cookie(router.owner, SOURCE_RULE)
     for address, length in router.prefixes:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
+        # `single` lists every outside address except those of the gateway.
         is_gateway_address = length == 32 and address not in router.single
         priority = SHARED_WITH_GATEWAY if is_gateway_address else OUTER
         other_host_mac = _translating_host_mac(router, address, length)
-        if other_host_mac and router.hops:
+        if other_host_mac != _THIS_HOST and router.hops:
             uplink = router.hops[0].ofport
             relay = [*_address_to_host(router, other_host_mac), load(OUT_PORT, uplink), clear_in_port()]
             yield flow(ROUTE, priority, match, relay, CT_TO, cookie=flow_cookie)
@@ -323,12 +327,14 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
     The flows give the server's packets the outside address and port that the client expects. If several rules
     forward to the same target, the first rule is used.
     """
-    seen_servers = set[tuple[int, tuple[int, int]]]()
+    seen_servers = set[tuple[int, tuple[int, int]]]()  # A server is an IP address and a masked port.
     for forward in router.forwards:
         source_port_field, _ = PORT_FIELDS[forward.protocol]
         if forward.protocol != f.PROTO_TCP:
             continue
-        for (outer_port, outer_mask), (server_ip, server_port) in product(forward.ports, forward.targets):
+        for outer_ports, target in product(forward.ports, forward.targets):
+            outer_port, outer_mask = outer_ports
+            server_ip, server_port = target
             # A target with port 0 listens on the same ports as the outside address.
             server_ports = (server_port, _ONE_PORT) if server_port else (outer_port, outer_mask)
             if (server_ip, server_ports) in seen_servers:
@@ -351,12 +357,12 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
 def _translating_host_mac(router: SwitchNat, address: int, length: int = 32) -> int:
     """Return the MAC address of the host that performs NAT for an outside prefix.
 
-    Return 0 if the local host performs the NAT.
+    Return `_THIS_HOST` if the local host performs the NAT.
     """
     for floating_ip in router.floating:
         if floating_ip.address == address and length == 32 and not floating_ip.pooled:
             return floating_ip.elsewhere
-    return 0 if router.answers else router.host
+    return _THIS_HOST if router.answers else router.host
 
 
 def _address_and_mask(address: int, length: int) -> tuple[int, int]:
@@ -374,7 +380,7 @@ def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Ite
     # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
     unassigned = dict(router.unassigned)
     for address in router.single:
-        if _translating_host_mac(router, address):
+        if _translating_host_mac(router, address) != _THIS_HOST:
             continue
         if address not in floating and address not in unassigned:
             yield ANSWER_PING[4](flow_cookie, router=router.outer, address=address)
@@ -410,6 +416,7 @@ class Nat:
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield all NAT flows as one cached unit, which ignores the endpoints on inside networks."""
         if switch.nats:
+            # The inputs of a part decide when it is compiled again, so leave out all that NAT does not read.
             outer_routers = {nat_router.outer for nat_router in switch.nats}
             routers = tuple(
                 router if router.number in outer_routers else replace(router, neighbours=())
@@ -425,7 +432,7 @@ class Nat:
                 next_hops=switch.next_hops,
                 nats=switch.nats,
             )
-            yield Part("", (reduced,), self.compile)
+            yield Part(name="", inputs=(reduced,), make=self.compile)
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows of all NAT routers of one bridge."""
@@ -435,7 +442,7 @@ class Nat:
         yield _IN_DONE(shared_cookie)
         yield from related_flows(shared_cookie)
         yield from combining_flows(switch.nats, shared_cookie)
-        routing = {router.number: router for router in switch.routers}
+        routers_by_id = {router.number: router for router in switch.routers}
         for router in switch.nats:
             for hop in router.hops:
                 yield from _lookup_flows(router, hop)
@@ -445,9 +452,11 @@ class Nat:
             yield from _outer_route_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
-            yield from oversized_flows(router, routing[router.router])
-            yield from routed_ipv6_flows(router, routing[router.router], routing[router.outer])
+            inside_router = routers_by_id[router.router]
+            yield from oversized_flows(router, inside_router)
+            yield from routed_ipv6_flows(router, inside_router, routers_by_id[router.outer])
         # On the active gateway host, route the packets that standby hosts have forwarded for NAT.
+        # Each outside network needs this flow only once, so the dictionary keeps one router for each.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
         for router in active_routers.values():
             yield SEND_TO_ROUTER[4](

@@ -32,6 +32,10 @@ The switch checks for floating IPs first, then for fragments, and then for exist
 """
 
 # The flow priorities in table nat_fragments.
+# - `HOLD` is for later fragments in the first pass, which wait in conntrack for the first fragment.
+# - `OTHER_PASS` is for dropping the fragments that belong to the other pass.
+# - `FORWARD` is for datagrams that match a port forward.
+# - `KNOWN` is for the remaining datagrams, which only an existing connection can translate.
 HOLD = 120
 OTHER_PASS = 110
 FORWARD = 100
@@ -55,31 +59,32 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     forwards = [forward for forward in router.forwards if forward.protocol == f.PROTO_UDP]
     if not forwards:
         return
-    uncounted = cookie(router.owner)
+    uncounted_cookie = cookie(router.owner)  # It names no NAT rule, so no rule counts these packets.
     udp: Match = {ROUTER: router.router, **_UDP}
     reassemble = ct(ZONE, table=NAT_FRAGMENTS)
     passes = [load(_FIRST_PASS, 1), reassemble, load(_FIRST_PASS, 0), reassemble]
     for address in sorted({forward.address for forward in forwards}):
         match: Match = {**udp, f.IPV4_DST: address, f.IP_FRAG: ANY_FRAGMENT}
         yield flow(
-            NAT_IN, REASSEMBLE, match, [ct_clear(), load(ZONE, router.zone), *passes], cookie=uncounted
+            NAT_IN, REASSEMBLE, match, [ct_clear(), load(ZONE, router.zone), *passes], cookie=uncounted_cookie
         )
 
     look_up = [ct_clear(), ct(ZONE, table=NAT_IN_DONE, translate=translate_as_before())]
     later: Match = {**udp, f.IP_FRAG: LATER_FRAGMENT}
     hold = [load(_FIRST_PASS, 0), *look_up]
-    # Only later fragments continue in the first pass, and only the first fragment in the second pass.
-    yield flow(NAT_FRAGMENTS, HOLD, {**later, f.PKT_MARK: _IN_FIRST_PASS}, hold, cookie=uncounted)
-    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**udp, f.PKT_MARK: _IN_FIRST_PASS}, cookie=uncounted)
-    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: _IN_SECOND_PASS}, cookie=uncounted)
+    # The first pass sends the later fragments to conntrack, and drops the first fragment.
+    yield flow(NAT_FRAGMENTS, HOLD, {**later, f.PKT_MARK: _IN_FIRST_PASS}, hold, cookie=uncounted_cookie)
+    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**udp, f.PKT_MARK: _IN_FIRST_PASS}, cookie=uncounted_cookie)
+    # The second pass drops the later fragments, so only the first fragment reaches the remaining flows.
+    yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: _IN_SECOND_PASS}, cookie=uncounted_cookie)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
     # Exclude replies and related packets from port forwarding.
     # Conntrack reports the request's UDP ports even for a reply, so matching ports is not enough.
     original: Match = {**udp, f.CT_STATE: _ORIGINAL_DIRECTION, f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
-        rule = cookie(router.owner, FORWARD_RULE + forward.number)
+        rule_cookie = cookie(router.owner, FORWARD_RULE + forward.number)
         actions = [*load_share(forward, f.CT_TP_SRC), ct_clear(), send_to_target(forward)]
         for ports in forward.ports:
             match = {**original, f.IPV4_DST: forward.address, f.CT_TP_DST: ports}
-            yield flow(NAT_FRAGMENTS, FORWARD, match, actions, cookie=rule)
+            yield flow(NAT_FRAGMENTS, FORWARD, match, actions, cookie=rule_cookie)

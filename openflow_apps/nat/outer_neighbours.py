@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, learn_mac
@@ -91,32 +92,39 @@ _DECLARED = Template(
 def outer_neighbour_flows(switch: Switch) -> Iterator[Flow]:
     """Return the flows with which the NAT routers of a bridge learn and reach their neighbours."""
     routers = {router.number: router for router in switch.routers}
-    translating = [nat for nat in switch.nats if nat.hops]
-    if translating:
-        mark = cookie(switch.owner)
-        yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: REACHABLE}, (), CT_TO, cookie=mark)
+    # This bridge performs the NAT of a router only if it reaches one of the router's next hops.
+    local_nats = [nat for nat in switch.nats if nat.hops]
+    if local_nats:
+        flow_cookie = cookie(switch.owner)
+        yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: REACHABLE}, (), CT_TO, cookie=flow_cookie)
         for state in (STALE, UNKNOWN):
-            yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: state}, _REQUEST, CT_TO, cookie=mark)
-    for number in dict.fromkeys(nat.outer for nat in switch.nats):
-        outer = routers[number]
-        nats = [nat for nat in translating if nat.outer == number]
-        if nats:
-            yield from _network_flows(outer, nats)
-        else:
+            yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: state}, _REQUEST, CT_TO, cookie=flow_cookie)
+    distinct_outer_ids = dict.fromkeys(nat.outer for nat in switch.nats)
+    for outer_id in distinct_outer_ids:
+        outer = routers[outer_id]
+        nats_of_network = [nat for nat in local_nats if nat.outer == outer_id]
+        if not nats_of_network:
             yield _relay_flow(outer.networks[0])
-        for nat in nats:
+            continue
+        yield from _network_flows(outer, nats_of_network)
+        for nat in nats_of_network:
             yield from _router_flows(nat, routers[nat.router], outer.networks[0])
 
 
-def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
-    """Yield each IPv4 subnet as an address and a mask, together with the subnet's gateway."""
+class _Subnet(NamedTuple):
+    address_and_mask: tuple[int, int]
+    gateway: int
+
+
+def _subnets(network: RoutedNetwork) -> Iterator[_Subnet]:
+    """Yield each IPv4 subnet of a network."""
     gateways = [IPv4Address(address) for version, address in network.gateways if version == 4]
     for version, prefix in network.subnets:
         if version != 4:
             continue
         subnet = IPv4Network(prefix)
         gateway = next(address for address in gateways if address in subnet)
-        yield (int(subnet.network_address), int(subnet.netmask)), int(gateway)
+        yield _Subnet((int(subnet.network_address), int(subnet.netmask)), int(gateway))
 
 
 def _relay_flow(network: RoutedNetwork) -> Flow:
@@ -140,7 +148,7 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
     All NAT routers on that network share these flows.
     """
     (network,) = outer.networks
-    mark = cookie(network.owner)
+    flow_cookie = cookie(network.owner)
     hops = [hop for nat in nats for hop in nat.hops]
     # Derive the cookie from the uplink ports, so that changing an uplink flushes the ARP cache.
     # When the cookie changes, the switch deletes the learned flows (delete_learned, ovs-actions(7)).
@@ -155,7 +163,7 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
             f.ARP_SHA: (0, f.GROUP_BIT),  # Never learn a multicast MAC (RFC 1812 section 3.3.2).
         }
         actions = [*_LEARN, load(ARP_LEARNED, 1), resubmit(GATEWAY)]
-        yield Template(GATEWAY, LEARNING, match, actions)(mark, learned=learned)
+        yield Template(GATEWAY, LEARNING, match, actions)(flow_cookie, learned=learned)
     for neighbour in outer.neighbours:
         if neighbour.version == 4:
             yield _DECLARED(
@@ -165,14 +173,16 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
                 gateway=network.mac,
                 mac=neighbour.mac,
             )
+    # A packet for an unknown neighbour goes to the next hop. If ARP resolves that hop too (`asked`), the
+    # packet has only a placeholder (`onward`) as its destination, which table next_hop must replace.
     for placeholder in sorted({hop.onward for hop in hops if hop.asked}):
         match = {NEXT_HOP_MAC: UNKNOWN, NETWORK: network.tag, f.ETH_DST: placeholder}
-        yield flow(OUTER_KNOWN, KNOWN + 1, match, _REQUEST, NEXT_HOP, cookie=mark)
+        yield flow(OUTER_KNOWN, KNOWN + 1, match, _REQUEST, NEXT_HOP, cookie=flow_cookie)
 
 
 def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) -> Iterator[Flow]:
     """Yield the flows that set the destination MAC address of outbound packets after source NAT."""
-    mark = cookie(nat.owner)
+    flow_cookie = cookie(nat.owner)
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), clear_in_port()]
@@ -182,7 +192,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
             if route.number == CONNECTED_ROUTE and route.mac == hop.mac and length == 32:
                 exact = {**match, f.IPV4_DST: address}
                 next_table = NEXT_HOP if hop.asked else CT_TO
-                yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, next_table, cookie=mark)
+                yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, next_table, cookie=flow_cookie)
         for subnet, gateway in _subnets(network):
             actions = [
                 *to_hop,
@@ -193,7 +203,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
                 resubmit(OUTER_LEARNED),
             ]
             in_subnet = {**match, f.IPV4_DST: subnet}
-            yield flow(NAT_OUT_DONE, TO_SUBNET, in_subnet, actions, OUTER_KNOWN, cookie=mark)
+            yield flow(NAT_OUT_DONE, TO_SUBNET, in_subnet, actions, OUTER_KNOWN, cookie=flow_cookie)
 
 
 def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:

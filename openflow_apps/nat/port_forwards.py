@@ -1,7 +1,11 @@
 """The flows that translate the connections of a port forward, and distribute them among its targets.
 
-If a port forward has several targets, its flows store the inputs of the client's share in `scratch`, and
-table nat_target selects the target. `vswitchctl/pipeline/client_shares.py` describes the shares.
+The clients of a port forward with several targets are divided into shares, and each share has one target.
+A client's share is a hash of its address, combined with some bits of its source port by exclusive or (see
+`vswitchctl/pipeline/client_shares.py`).
+
+`load_share` stores the hash and the port bits in the register `scratch`. In table nat_target,
+`combining_flows` computes the exclusive or, and `_target_flows` then selects the target.
 """
 
 from __future__ import annotations
@@ -49,7 +53,10 @@ def share_targets(forward: ForwardNat) -> Iterator[tuple[int, int]]:
     substitutes = cycle(target for target in reversed(forward.targets) if target not in forward.failed)
     for share in range(count_shares(count)):
         target = forward.targets[share % count]
-        yield next(substitutes, target) if target in forward.failed else target
+        if target in forward.failed:
+            yield next(substitutes, target)  # There is no substitute if all targets have failed.
+        else:
+            yield target
 
 
 def _count_share_bits(forward: ForwardNat) -> int:
@@ -110,9 +117,9 @@ def port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]
     helpers = [helper for helper in available_helpers(router) if _needs_helper(forward, helper)]
     for helper in helpers:
         commit = [*share_actions, send_to_target(forward, helper)]
-        look_up, opening = helper_templates(INBOUND, FORWARD, match, helper, commit)
-        yield look_up(mark, zone=router.zone)
-        yield opening(mark)
+        look_up_connection, commit_if_new = helper_templates(INBOUND, FORWARD, match, helper, commit)
+        yield look_up_connection(mark, zone=router.zone)
+        yield commit_if_new(mark)
     if share_actions:
         yield from _target_flows(router, forward, helpers, mark)
 
@@ -127,12 +134,16 @@ def _target_flows(
         yield flow(NAT_TARGET, FORWARD, match, [clear, _commit(target)], cookie=mark)
         for helper in helpers:
             if _keeps_port(target, helper):
+                # The flows of `helper_templates` set the bit `repeated` for a new control connection.
                 opening: Match = {**match, f.IP_PROTO: forward.protocol, INBOUND.repeated: 1}
                 yield flow(NAT_TARGET, WITH_HELPER, opening, [clear, _commit(target, helper)], cookie=mark)
 
 
 def combining_flows(routers: Iterable[SwitchNat], mark: int) -> Iterator[Flow]:
     """Yield the flows that invert a bit of the share for each bit that is set in the client's port.
+
+    Each flow clears one port bit, inverts the matching bit of the share, and resubmits the packet to the same
+    table. When no port bit is left, the flows of `_target_flows` match.
 
     OpenFlow has no exclusive or. A hash of the address and the port together would need no such flows, but
     the datapath would then need a flow for every connection.

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
+from typing import NamedTuple
 
 from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from openflow_apps.port_security.refused_macs import record_refused_mac
@@ -103,17 +104,27 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
+
+class _GuardedMessage(NamedTuple):
+    """A message that only a DHCP server or a router may send.
+
+    `priority_offset` gives overlapping matches different flow priorities.
+    """
+
+    match: Match
+    priority_offset: int = 0
+
+
 # Match the source and destination ports separately, as a rogue DHCP server may change one.
-# Each entry is (match, priority offset), so that overlapping flows have different priorities.
-_DHCP: tuple[tuple[Match, int], ...] = (
-    ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
-    ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
-    ({**_UDP6, UDP_SRC: DHCPV6_SERVER}, 0),
-    ({**_UDP6, UDP_DST: DHCPV6_CLIENT}, 1),
+_DHCP = (
+    _GuardedMessage({**_UDP4, UDP_SRC: DHCP_SERVER}),
+    _GuardedMessage({**_UDP4, UDP_DST: DHCP_CLIENT}, priority_offset=1),
+    _GuardedMessage({**_UDP6, UDP_SRC: DHCPV6_SERVER}),
+    _GuardedMessage({**_UDP6, UDP_DST: DHCPV6_CLIENT}, priority_offset=1),
 )
-_ROUTER: tuple[tuple[Match, int], ...] = (
-    ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_RA}, 0),
-    ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_REDIRECT}, 0),
+_ROUTER = (
+    _GuardedMessage({**_ICMPV6, ICMPV6_TYPE: ICMPV6_RA}),
+    _GuardedMessage({**_ICMPV6, ICMPV6_TYPE: ICMPV6_REDIRECT}),
 )
 _GUARDS = [Template(PORT_SECURITY, GUARDED + offset, match) for match, offset in (*_DHCP, *_ROUTER)]
 # Drop neighbour solicitations with malformed options.
@@ -158,7 +169,7 @@ Random addresses (RFC 7217) are allowed, because Windows, macOS and NetworkManag
 """
 
 _SHARED = (*_GUARDS, _UNREADABLE, *_REFUSED)
-_SHARED_ADDRESSES = (
+_SHARED_IP_CHECKS = (
     *_SPOOFED,
     *_NO_ADDRESS,
     _NOT_IP,
@@ -260,10 +271,11 @@ def _source_templates(
     - If `chooses_link_local` is true, the endpoint may choose its own link-local address.
     - `ipv4` and `ipv6` contain the length of each allowed prefix.
 
-    The templates expect the switch port, the MAC address and then the IP addresses.
+    `TemplateSet.of` takes its values in the order in which the variables first appear. Here, that is the
+    switch port, the MAC address, the address of each IPv4 prefix, and the address of each IPv6 prefix.
     """
     next_table = SOURCE_ADDRESS if checks_ip else ARP_ND
-    exempt: list[tuple[Match, int]] = []
+    exempt: list[_GuardedMessage] = []
     if dhcp_server:
         exempt += _DHCP
     if router:
@@ -290,17 +302,21 @@ def _source_templates(
 VRRP = 112
 """The IP protocol number of VRRP (RFC 5798 section 5.1.1.4)."""
 
+
+def _vrrp_template(ethertype: int, source: Field, destination: Field, group: int) -> Template:
+    match: Match = {
+        **_SENDER,
+        ETH_TYPE: ethertype,
+        IP_PROTO: VRRP,
+        source: Var("address"),
+        destination: group,
+    }
+    return Template(SOURCE_ADDRESS, KNOWN, match, goto=NEXT)
+
+
 _VRRP = {
-    version: Template(
-        SOURCE_ADDRESS,
-        KNOWN,
-        {**_SENDER, ETH_TYPE: ethertype, IP_PROTO: VRRP, source: Var("address"), destination: group},
-        goto=NEXT,
-    )
-    for version, ethertype, source, destination, group in (
-        (4, ETH_TYPE_IPV4, IPV4_SRC, IPV4_DST, int(IPv4Address("224.0.0.18"))),
-        (6, ETH_TYPE_IPV6, IPV6_SRC, IPV6_DST, int(IPv6Address("ff02::12"))),
-    )
+    4: _vrrp_template(ETH_TYPE_IPV4, IPV4_SRC, IPV4_DST, group=int(IPv4Address("224.0.0.18"))),
+    6: _vrrp_template(ETH_TYPE_IPV6, IPV6_SRC, IPV6_DST, group=int(IPv6Address("ff02::12"))),
 }
 """The templates that allow VRRP advertisements, by IP version.
 
@@ -318,7 +334,7 @@ def _shared_flows(owner: Owner, checks_ip: bool) -> Iterator[Flow]:
     for template in (_SPANNING_TREE, *_DROP_AND_RECORD):
         yield template(flow_cookie, learned=cookie(owner, LEARNED_RULE))
     if checks_ip:
-        for template in _SHARED_ADDRESSES:
+        for template in _SHARED_IP_CHECKS:
             yield template(flow_cookie)
 
 

@@ -94,8 +94,8 @@ def _port_meters(limits: PortLimits) -> Iterator[Meter]:
     )
     for slot, limit in by_slot:
         if limit is not None:
-            meter = meters.bits if slot in (RATE_FROM, RATE_TO) else meters.packets
-            yield Meter(meter_id(limits.number, slot), meter(*limit), limits.owner)
+            build_meter = meters.bits if slot in (RATE_FROM, RATE_TO) else meters.packets
+            yield Meter(meter_id(limits.number, slot), build_meter(*limit), limits.owner)
     yield from storm_control.port_meters(limits)
 
 
@@ -117,6 +117,7 @@ class _PortFlowBuilder:
         limits = self._limits
         # `limits_groups` is true if the port has a limit for broadcast or multicast.
         after_limits = STORM if limits.limits_groups else NEXT
+        # The first limit applies in table qos_from. A second limit needs table qos_from_packets.
         first_slot, second_slot = _used_slots(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
         next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
         metered = first_slot is not None

@@ -288,30 +288,31 @@ def too_large(packet: PacketIn) -> Iterator[PacketOut]:
     return _send_icmp_error(packet, PACKET_TOO_BIG, packet.register(NEXT_MTU))
 
 
-def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
+def _gateway_flows(network: RoutedNetwork, router: int, versions_with_mtu: Collection[int]) -> Iterator[Flow]:
     """Yield the flows that act as the default gateway of one network.
 
-    `measured` lists the IP versions (4, 6) that need an MTU check.
+    `versions_with_mtu` lists the IP versions (4, 6) that need an MTU check.
     """
-    mark = cookie(network.owner)
+    flow_cookie = cookie(network.owner)
     for version, address in network.gateways:
         if version == 4:
-            yield ANSWER_ARP(mark, network=network.tag, gateway=address, gateway_mac=network.mac)
+            yield ANSWER_ARP(flow_cookie, network=network.tag, gateway=address, gateway_mac=network.mac)
         else:
-            yield _SOLICITED(mark, network=network.tag, address=address, mac=network.mac)
-            yield _NO_SOURCE(mark, network=network.tag, address=address)
-        yield ANSWER_PING[version](mark, router=router, address=address)
-        yield _DROP_TO_GATEWAY[version](mark, router=router, address=address)
+            yield _SOLICITED(flow_cookie, network=network.tag, address=address, mac=network.mac)
+            yield _NO_SOURCE(flow_cookie, network=network.tag, address=address)
+        yield ANSWER_PING[version](flow_cookie, router=router, address=address)
+        yield _DROP_TO_GATEWAY[version](flow_cookie, router=router, address=address)
     # If a gateway has several IPv4 or IPv6 addresses, it sends ICMP errors from the first address.
+    # `gateways` holds (version, address) pairs, and a dictionary keeps the last pair of each version.
     first_addresses = dict(reversed(network.gateways))
     for version, address in first_addresses.items():
         words = address_words(GATEWAY_WORDS, version, address)
-        yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
-        yield _EXPIRED[version](mark, network=network.tag, **words)
-        yield _UNROUTABLE[version](mark, network=network.tag, **words)
-        if version in measured:
-            yield _OVERSIZED[version](mark, network=network.tag, **words)
-    yield _NOT_ROUTED(mark, network=network.tag, mac=network.mac)
+        yield SEND_TO_ROUTER[version](flow_cookie, network=network.tag, mac=network.mac, router=router)
+        yield _EXPIRED[version](flow_cookie, network=network.tag, **words)
+        yield _UNROUTABLE[version](flow_cookie, network=network.tag, **words)
+        if version in versions_with_mtu:
+            yield _OVERSIZED[version](flow_cookie, network=network.tag, **words)
+    yield _NOT_ROUTED(flow_cookie, network=network.tag, mac=network.mac)
 
 
 def _match_prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Match]:
@@ -333,7 +334,7 @@ def _enter_network(tag: int, gateway: int) -> list[Action]:
 
 
 def _route_flows(
-    mtu: int, priority_and_match: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
+    mtu: int, priority_and_match: tuple[int, Match], actions: Sequence[Action], goto: Table, flow_cookie: int
 ) -> Iterator[Flow]:
     """Yield the flows of one route.
 
@@ -343,8 +344,8 @@ def _route_flows(
     priority, match = priority_and_match
     if mtu:
         check_length = [load(NEXT_MTU, mtu), check_pkt_larger(mtu + ETHERNET, TOO_LARGE)]
-        yield flow(ROUTE, priority, match, check_length, MTU, cookie=mark)
-    yield flow(MTU if mtu else ROUTE, priority, match, actions, goto, cookie=mark)
+        yield flow(ROUTE, priority, match, check_length, MTU, cookie=flow_cookie)
+    yield flow(MTU if mtu else ROUTE, priority, match, actions, goto, cookie=flow_cookie)
 
 
 def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
@@ -359,6 +360,7 @@ def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
         priority_and_match = _match_prefix(router.number, route.version, route.prefix)
         actions = _enter_network(route.tag, route.gateway)
         if route.floating:
+            # `floating` is the address of the next hop, which is a virtual IP.
             actions = [*actions, *load_virtual_ip(route.version, route.floating)]
             next_table = FLOATING
         else:
@@ -412,12 +414,12 @@ class Routing:
 
 
 def _shared_flows(owner: Owner, has_routers: bool) -> Iterator[Flow]:
-    mark = cookie(owner)
-    yield _NOT_TO_GATEWAY(mark)
+    flow_cookie = cookie(owner)
+    yield _NOT_TO_GATEWAY(flow_cookie)
     if has_routers:
-        yield _ADVERTISE(mark)
+        yield _ADVERTISE(flow_cookie)
         for template in _DROP_INVALID:
-            yield template(mark)
+            yield template(flow_cookie)
 
 
 def _next_hop_flows(hops: Sequence[NextHop], probes: Sequence[NextHopProbe]) -> Iterator[Flow]:

@@ -7,7 +7,7 @@ A bridge learns only the addresses that the topology allows. Port security block
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, address_words, learn_mac
@@ -36,6 +36,9 @@ from vswitchctl.pipeline.tables import (
 # A flow for a single address overrides a flow for an address range.
 DECLARED = 100
 RANGE = 90
+
+_AFTER_LOOKUP = 100
+"""The priority of the flows in table floating_known."""
 
 
 UNDECLARED = 90
@@ -99,29 +102,29 @@ def _split_into_words(field: Field) -> Iterator[tuple[Bits, Bits]]:
         yield Bits(field, 32 * (count - 1 - number), 32, field.name), word
 
 
-def _learn_actions(version: _AddressFields) -> list[Action]:
-    address = (copy_spec(bits, word) for bits, word in _split_into_words(version.address))
-    key = (copy_spec(version.ethertype, f.ETH_TYPE), *address)
-    return learn_mac(FLOATING_LEARNED, *key, mac=version.mac, limit=MAX_LEARNED)
+def _learn_actions(fields: _AddressFields) -> list[Action]:
+    address = (copy_spec(word, register) for word, register in _split_into_words(fields.address))
+    key = (copy_spec(fields.ethertype, f.ETH_TYPE), *address)
+    return learn_mac(FLOATING_LEARNED, *key, mac=fields.mac, limit=MAX_LEARNED)
 
 
-_LEARNING = {number: _learn_actions(version) for number, version in _VERSIONS.items()}
+_LEARNING = {version: _learn_actions(fields) for version, fields in _VERSIONS.items()}
 
 _NEIGHBOUR = {
-    number: Template(
+    version: Template(
         NEIGHBOUR,
         UNDECLARED,
-        {NETWORK: Var("network"), f.ETH_TYPE: version.ethertype},
-        [move(bits, word) for bits, word in _split_into_words(version.destination)],
+        {NETWORK: Var("network"), f.ETH_TYPE: fields.ethertype},
+        [move(word, register) for word, register in _split_into_words(fields.destination)],
         goto=FLOATING,
     )
-    for number, version in _VERSIONS.items()
+    for version, fields in _VERSIONS.items()
 }
 _REQUEST_MAC = tenant_punt(Opcode.NEXT_HOP, FLOATING_KNOWN)
 _KNOWN = (
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: REACHABLE}, goto=NEXT),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: STALE}, _REQUEST_MAC, goto=NEXT),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, _REQUEST_MAC),
+    Template(FLOATING_KNOWN, _AFTER_LOOKUP, {NEXT_HOP_MAC: REACHABLE}, goto=NEXT),
+    Template(FLOATING_KNOWN, _AFTER_LOOKUP, {NEXT_HOP_MAC: STALE}, _REQUEST_MAC, goto=NEXT),
+    Template(FLOATING_KNOWN, _AFTER_LOOKUP, {NEXT_HOP_MAC: UNKNOWN}, _REQUEST_MAC),
 )
 
 
@@ -148,8 +151,29 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 def load_virtual_ip(version: int, address: int) -> list[Action]:
     """Return the actions that select a virtual IP as a packet's next hop."""
-    words = address_words(NEXT_HOP_WORDS, version, address)
-    return [load(word, words[word.name]) for word in NEXT_HOP_WORDS if word.name in words]
+    return _load_address(NEXT_HOP_WORDS, version, address)
+
+
+def _load_address(registers: tuple[Bits, ...], version: int, address: int) -> list[Action]:
+    """Return the actions that store an IP address in as many 32-bit registers as it needs."""
+    values = address_words(registers, version, address)
+    return [load(register, values[register.name]) for register in registers if register.name in values]
+
+
+def _prefix_mask(field: Field, length: int) -> int:
+    return (1 << field.bits) - (1 << (field.bits - length))
+
+
+def _match_next_hop(version: int, prefix: tuple[int, int]) -> Match:
+    """Match the next hop's address, which is split across 32-bit registers, against a prefix."""
+    address, length = prefix
+    masks = address_words(NEXT_HOP_WORDS, version, _prefix_mask(_VERSIONS[version].destination, length))
+    values = address_words(NEXT_HOP_WORDS, version, address)
+    match: dict[Field | Bits, MatchValue] = {}
+    for register in NEXT_HOP_WORDS:
+        if masks.get(register.name):  # Skip the registers that the prefix does not reach.
+            match[register] = values[register.name], masks[register.name]
+    return match
 
 
 def _lookup_flow(floating_range: FloatingRange) -> Flow:
@@ -160,17 +184,9 @@ def _lookup_flow(floating_range: FloatingRange) -> Flow:
     match: dict[Field | Bits, MatchValue] = {
         NETWORK: floating_range.tag,
         f.ETH_TYPE: _VERSIONS[floating_range.version].ethertype,
+        **_match_next_hop(floating_range.version, floating_range.prefix),
     }
-    address, length = floating_range.prefix
-    bits = _VERSIONS[floating_range.version].destination.bits
-    mask = (1 << bits) - (1 << (bits - length))
-    masks = address_words(NEXT_HOP_WORDS, floating_range.version, mask)
-    values: Mapping[str, int] = address_words(NEXT_HOP_WORDS, floating_range.version, address)
-    for word in NEXT_HOP_WORDS:
-        if masks.get(word.name):
-            match[word] = values[word.name], masks[word.name]
-    gateway = address_words(GATEWAY_WORDS, floating_range.version, floating_range.gateway)
-    actions = [load(word, gateway[word.name]) for word in GATEWAY_WORDS if word.name in gateway]
+    actions = _load_address(GATEWAY_WORDS, floating_range.version, floating_range.gateway)
     if floating_range.mac is not None:
         actions += [set_field(f.ETH_DST, floating_range.mac), load(NEXT_HOP_MAC, STALE)]
     priority = RANGE if floating_range.mac is None else DECLARED
@@ -180,21 +196,21 @@ def _lookup_flow(floating_range: FloatingRange) -> Flow:
 
 def source_flows(source: FloatingSource) -> Iterator[Flow]:
     """Yield the flows that learn from ARP or ND that a virtual IP has moved to a given MAC address."""
-    version = _VERSIONS[source.version]
+    fields = _VERSIONS[source.version]
     address, length = source.prefix
-    bits = version.address.bits
-    mask = (1 << bits) - (1 << (bits - length))
-    match: dict[Field | Bits, MatchValue] = {
+    announced: Match = {
         NETWORK: source.tag,
-        **version.announcement,
-        version.address: (address, mask),
-        version.mac: source.mac,
+        **fields.announcement,
+        fields.address: (address, _prefix_mask(fields.address, length)),
+        fields.mac: source.mac,
     }
+    # The flows that are learned from one MAC address in one network share a cookie.
     entity = Section.NETWORKS.part(str(source.tag), f"{source.mac:x}")
     learned = cookie(Owner(source.owner.topology, entity), LEARNED_RULE)
     learn_actions = _LEARNING[source.version]
-    mark = cookie(source.owner)
-    yield Template(GATEWAY, ANNOUNCED, match, learn_actions, L2_LEARNING)(mark, learned=learned)
-    match[f.ETH_DST] = source.gateway
+    flow_cookie = cookie(source.owner)
+    yield Template(GATEWAY, ANNOUNCED, announced, learn_actions, L2_LEARNING)(flow_cookie, learned=learned)
+    to_gateway: Match = {**announced, f.ETH_DST: source.gateway}
     learn_and_broadcast = [*learn_actions, set_field(f.ETH_DST, _BROADCAST)]
-    yield Template(GATEWAY, TO_GATEWAY, match, learn_and_broadcast, L2_LEARNING)(mark, learned=learned)
+    template = Template(GATEWAY, TO_GATEWAY, to_gateway, learn_and_broadcast, L2_LEARNING)
+    yield template(flow_cookie, learned=learned)

@@ -115,8 +115,9 @@ def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Ac
     ]
 
 
-def _learn_next_hop(mac: f.Field) -> list[Action]:
-    return learn_mac(NEXT_HOP_LEARNED, copy_spec(Var("mac"), f.ETH_DST), mac=mac)
+def _learn_next_hop(mac_field: f.Field) -> list[Action]:
+    """Return the actions that map a next hop's placeholder "mac" to the real address in `mac_field`."""
+    return learn_mac(NEXT_HOP_LEARNED, copy_spec(Var("mac"), f.ETH_DST), mac=mac_field)
 
 
 _FROM: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
@@ -163,7 +164,7 @@ def learning_flows(hop: NextHop, reply_template: Template) -> Iterator[Flow]:
     flow_cookie = cookie(hop.owner)
     variables = _template_variables(hop)
     gateway_ip, gateway_mac = hop.gateway
-    yield reply_flow(hop)
+    yield reply_flow(hop)  # This flow receives the next hop's replies.
     yield _LEARNING_TEMPLATES[hop.version].learn_and_forward(flow_cookie, **variables)
     if hop.version == 6:
         # An advertisement may omit the MAC address. Learning from it would store an address of zeros.
@@ -239,7 +240,8 @@ def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     gateway = _read_address(packet, GATEWAY_WORDS, version)
     target = _read_address(packet, NEXT_HOP_WORDS, version)
     registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.register(OUT_PORT)}
-    table = OUTPUT if registers[OUT_PORT] else FLOOD
+    has_uplink = registers[OUT_PORT] != 0
+    table = OUTPUT if has_uplink else FLOOD
     yield continue_in(table, build_address_request(gateway_mac, gateway, target), registers)
 
 

@@ -66,6 +66,9 @@ UNKNOWN = 10
 DEFAULT = 0
 
 
+_ANY_ORIGIN = 0
+"""The mesh ID that stands for the general flood flows, which do not match on a tunnel mesh."""
+
 MAX_PORTS_PER_FLOW = 900
 """The maximum number of output ports in one flow that floods frames.
 
@@ -189,8 +192,10 @@ def _flood_action(port: int, next_table: Table, limited: bool) -> Action:
     """
     if limited:
         return apart(load(OUT_PORT, port), resubmit(next_table))
-    layout, sets = _copy_layout(next_table)
-    return Action("copy", (layout.one((port,)),), sets, next_table)
+    # This is `load(OUT_PORT, port)` and `resubmit(next_table)` as one action, encoded from a cached layout.
+    layout, modified_fields = _copy_layout(next_table)
+    wire_format = layout.one((port,))
+    return Action("copy", parts=(wire_format,), sets=modified_fields, goes_to=next_table)
 
 
 @cache
@@ -206,7 +211,7 @@ def _copy_layout(next_table: Table) -> tuple[Layout, frozenset[str]]:
 def _network_flows(network: SwitchNetwork, flood_ports: _FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
-    yield from _flood_flows(network, network.flood, flood_ports, mesh=0)
+    yield from _flood_flows(network, network.flood, flood_ports, mesh=_ANY_ORIGIN)
     # Frames from a tunnel mesh are flooded to a shorter list of ports.
     for mesh, ports in network.split:
         yield from _flood_flows(network, ports, flood_ports, mesh)
@@ -217,30 +222,37 @@ def _flood_flows(
 ) -> Iterator[Flow]:
     """Yield the flows that flood a network's frames to the ports in `receivers`.
 
-    If `mesh` is not 0, match only frames from the tunnel mesh with that ID. To avoid duplicates, `receivers`
-    must then exclude the tunnels of that mesh (split horizon).
+    Unless `mesh` is `_ANY_ORIGIN`, match only frames from the tunnel mesh with that ID. To avoid duplicates,
+    `receivers` must then exclude the tunnels of that mesh (split horizon).
+
+    A long list of ports is split into batches, each of which has its own flow.
     """
-    # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
-    end = max(len(receivers), 1) if mesh else len(receivers)
-    starts = range(0, end, MAX_PORTS_PER_FLOW)
-    for part, start in enumerate(starts):
+    from_mesh = mesh != _ANY_ORIGIN
+    starts = list(range(0, len(receivers), MAX_PORTS_PER_FLOW))
+    if from_mesh and not receivers:
+        # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
+        starts = [0]
+    for batch, start in enumerate(starts):
         ports = receivers[start : start + MAX_PORTS_PER_FLOW]
         # Mark the frame as flooded, so that a reject rule drops it without a reply.
         any_port_rejects = not flood_ports.rejecting.isdisjoint(ports)
         actions = [load(FLOODED_BIT, 1)] if any_port_rejects else []
         for port in ports:
+            # `network.apart` lists the ports behind which another bridge applies a rate limit.
             limited = port in flood_ports.limited or port in network.apart
             actions.append(_flood_action(port, flood_ports.next_tables.get(port, OUTPUT), limited))
-        if part < len(starts) - 1:
-            # Continue with the flow for the next part of the ports.
-            actions += [load(OUT_PORT, 0), load(FLOOD_PART, part + 1), resubmit(FLOOD)]
+        if batch < len(starts) - 1:
+            # Continue with the flow for the next batch.
+            actions += [load(OUT_PORT, 0), load(FLOOD_PART, batch + 1), resubmit(FLOOD)]
         match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
-        if mesh:
+        # The more specific flow wins: a later batch overrides the first, and a mesh overrides both.
+        priority = FLOODED
+        if from_mesh:
             match[MESH] = mesh
-        if part:
-            match[FLOOD_PART] = part
-        # The more specific flow wins: a later part overrides the first, and a mesh overrides both.
-        priority = FLOODED + (1 if part else 0) + (2 if mesh else 0)
+            priority += 2
+        if batch > 0:
+            match[FLOOD_PART] = batch
+            priority += 1
         yield flow(FLOOD, priority, match, actions, cookie=cookie(network.owner))
 
 
@@ -286,6 +298,7 @@ class L2:
         if switch.networks:
             yield Part("shared", (switch.owner,), _shared_flows)
         learning = {network.tag for network in switch.networks if network.learns}
+        # `Parts` caches by the port alone. The flows of a port with limits also depend on `learning`.
         yield Parts([port for port in switch.ports if port.limits is None], _port_part)
         for port in switch.ports:
             if port.limits is not None:

@@ -113,6 +113,7 @@ class Learning:
         if switch.networks:
             yield Part("shared", (switch.owner,), _shared_flows)
         ageing = {network.tag: network.ageing for network in switch.networks}
+        # The dictionary holds a port only once, even if the port learns in several networks.
         learning_ports = {
             port.ofport: port for port in switch.ports for member in port.memberships if member.learn
         }

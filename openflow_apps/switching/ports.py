@@ -183,6 +183,7 @@ def _vlan_interface_flows(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow
     """
     flow_cookie = cookie(port.owner)
     vid = VID_PRESENT | vlan.vid
+    # `far` is the peer of the subinterface's patch port.
     yield _CLASSIFY_TAGGED(flow_cookie, device=vlan.device, vid=vid, patch_port=vlan.far)
     yield _CLASSIFY_RETURNED(flow_cookie, patch_port=vlan.far, vid=vid, device=vlan.device)
     yield from (template(flow_cookie, port=port.ofport) for template in _TAGGED_TWICE)
@@ -238,10 +239,12 @@ def port_flows(port: SwitchPort) -> Iterator[Entry]:
             next_table=LAN_FROM if membership.gateway else next_table,
         )
         vid = 0 if membership.vid is None else VID_PRESENT | membership.vid
+        # `of` takes the values of the variables "port", "vid" and "network", in this order.
         yield from templates.of(flow_cookie, port.ofport, vid, membership.tag)
 
 
 def underlay_flows(owner: Owner, underlay: Underlay) -> Iterator[Flow]:
+    """Yield the flows that send the host's own untagged frames to table underlay."""
     for port in (underlay.ofport, OFPP_LOCAL):
         yield _CLASSIFY_UNDERLAY(cookie(owner), port=port)
 

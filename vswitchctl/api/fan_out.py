@@ -161,7 +161,10 @@ EverywhereDep = Annotated[bool, Depends(_covers_all_hosts)]
 
 
 class Elsewhere(Generic[V]):
-    """Sends an API list request to all remote hosts. The constructor starts the requests."""
+    """Collects a list from the other hosts, and merges it with the local list.
+
+    The constructor starts the remote requests, so they run while `with_own` reads the local items.
+    """
 
     def __init__(self, request: Request, view: type[V]) -> None:
         self._peers = peers_of(request)
@@ -231,19 +234,20 @@ def settled(parts: Mapping[str, T | VswitchctlError], local_host: str) -> tuple[
     individual hosts, because an object may exist on only one host.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
-    not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}
-    user_errors = {host: error for host, error in errors.items() if isinstance(error, UserError)}
-    if local_host in user_errors and local_host not in not_found_hosts:
-        raise user_errors[local_host]
-    if len(errors) == len(parts):
-        for host, error in user_errors.items():
-            if host not in not_found_hosts:
-                raise error
-        # If only some hosts report NotFound, the object may still exist on a host that failed.
-        if local_host not in not_found_hosts or len(not_found_hosts) == len(parts):
+    failures = {host: error for host, error in errors.items() if not isinstance(error, NotFound)}
+    rejections = {host: error for host, error in failures.items() if isinstance(error, UserError)}
+    if local_host in rejections:
+        raise rejections[local_host]
+    no_host_replied = len(errors) == len(parts)
+    if no_host_replied:
+        if rejections:
+            raise next(iter(rejections.values()))
+        # If the local host reports NotFound, the object may still exist on a host that failed.
+        may_exist_elsewhere = isinstance(errors.get(local_host), NotFound) and bool(failures)
+        if not may_exist_elsewhere:
             raise errors[local_host]
     replies = {host: part for host, part in sorted(parts.items()) if not isinstance(part, VswitchctlError)}
-    messages = {host: error.message for host, error in errors.items() if host not in not_found_hosts}
+    messages = {host: error.message for host, error in failures.items()}
     return replies, messages
 
 

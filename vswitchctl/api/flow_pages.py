@@ -78,18 +78,25 @@ class _FlowFanOut:
         self._read_local = read_local
         self._after = after
         self._query = query
+        # Only a list in table order has cursors. A limit above the size of a page turns pagination off.
         self._paged = query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
         peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort", "structured")
         self._question = replace(peer_request, query=(*peer_request.query, ("sort", query.sort)))
         self._is_single_host = is_of_one(request)
 
-    def flows(self) -> Flows:
+    def _read_all_hosts(self) -> tuple[dict[str, Flows], dict[str, str]]:
+        """Return the flows of each host that replied, and an error message for each host that failed."""
         replies = self._query_peers()
-        parts = {host: outcome(partial(_parse_reply, reply)) for host, reply in replies.items()}
+        flows_or_errors = {host: outcome(partial(_parse_reply, reply)) for host, reply in replies.items()}
         # Pages follow the order of the host names, so skip this host if the cursor has passed it.
         if self._after is None or self._after.host <= self._peers.host:
-            parts[self._peers.host] = outcome(lambda: self._read_local_flows(self._query.limit))
-        flows_by_host, missing = settled(parts, self._peers.host) if parts else ({}, {})
+            flows_or_errors[self._peers.host] = outcome(lambda: self._read_local_flows(self._query.limit))
+        if not flows_or_errors:
+            return {}, {}
+        return settled(flows_or_errors, self._peers.host)
+
+    def flows(self) -> Flows:
+        flows_by_host, missing = self._read_all_hosts()
         if self._paged:
             page, cursor = self._fill_page(flows_by_host)
             return Flows(iter(page), cursor, missing)
@@ -105,7 +112,8 @@ class _FlowFanOut:
         if self._is_single_host:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
-        request_without_cursor = self._request_for("", self._query.limit)
+        # This request goes to several hosts, so it is built for an empty host name.
+        request_without_cursor = self._request_for(host="", limit=self._query.limit)
         if self._after is None:
             return self._peers.ask_all(request_without_cursor, hosts)
         cursor_host = self._after.host
@@ -137,11 +145,12 @@ class _FlowFanOut:
 
     def _fill_page(self, flows_by_host: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
         """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
+        page_size = self._query.limit or 0  # A paginated query always has a limit.
         page: list[FlowView] = []
         for host, part in flows_by_host.items():
             views = list(part.views)
             cursor = part.cursor
-            remaining = (self._query.limit or 0) - len(page)
+            remaining = page_size - len(page)
             if len(views) > remaining:
                 views, cursor = self._query_again(host, remaining)
             page += views
@@ -180,7 +189,7 @@ def cursor_of(host: str, place: FlowPlace | None) -> str:
 
 
 def place_of(cursor: str, sort: FlowSort | None) -> Cursor:
-    """Decode a pagination cursor of the flow list.
+    """Decode a pagination cursor of the flow list. This is the inverse of `cursor_of`.
 
     Raise UserError if the cursor is invalid or if the flows are not sorted by table.
     """
@@ -191,6 +200,8 @@ def place_of(cursor: str, sort: FlowSort | None) -> Cursor:
         )
     host, bridge, table, priority, match = decoded(cursor, (str, str, int, int, str))
     try:
-        return Cursor(host, (bridge, table, priority, bytes.fromhex(match)) if bridge else None)
+        is_start_of_host = not bridge
+        place = None if is_start_of_host else (bridge, table, priority, bytes.fromhex(match))
+        return Cursor(host, place)
     except ValueError:
         raise invalid_cursor_error() from None

@@ -90,7 +90,9 @@ class Host:
 
         - `store` provides the topologies of all hosts, and `local_store` provides only this host's
           topologies.
-        - `hand_over` and `aborted` are callbacks for the live migration of VMs.
+        - `doctor` runs diagnostic checks. Its argument is true if Open vSwitch is stopped.
+        - `hand_over` and `aborted` are callbacks for the live migration of VMs. `hand_over` takes the names
+          of the topology, the VM's node and the destination host.
         - `process_problems` returns the problems to show in this host's status.
         """
         self.name = name
@@ -102,8 +104,8 @@ class Host:
         self.acl_log = acl_log
         self._doctor = doctor
         self._loop = loop
-        running = Operations(loop, acl_log.journal)
-        self.operations = ClusterOperations(name, running, store)
+        local_operations = Operations(loop, acl_log.journal)
+        self.operations = ClusterOperations(name, local_operations, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
         self.files = TopologyFiles(store, settings().pki_dir, settings().state_dir)
         self.vms = VmService(local_store, loop)
@@ -111,6 +113,7 @@ class Host:
         self.uplink_mtus: Callable[[], dict[str, int]] = lambda: read_uplink_mtus(local_store.read(), name)
 
         def new_check() -> DestinationCheck:
+            # `self.health` is assigned below, before the first call of this function.
             return DestinationCheck(peers, self.health.views, maintenance.hosts())
 
         self.migration = MigrationStarter(
@@ -149,6 +152,7 @@ class Host:
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.captures = CaptureService(loop, store, local_store, peers)
+        # `outgoing` sends the connections of migrating VMs to their new hosts.
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)
         self.counters = CounterService(self.flows, loop)
@@ -156,7 +160,7 @@ class Host:
             self.counters,
             loop,
             store,
-            running.running,
+            local_operations.running,
             acl_log.journal,
             instruments,
             self.health.views,

@@ -85,9 +85,10 @@ class Guard:
         caller: Caller = identity
         call = self._find_call(scope)
         refusal = self._check_limits(caller)
-        if refusal is None and await self._has_grant(caller, call, scope, headers):
-            caller = replace(caller, role=Role.OPERATOR)
         if refusal is None:
+            # Another host is normally a viewer. A grant makes it an operator for this one request.
+            if await self._has_grant(caller, call, scope, headers):
+                caller = replace(caller, role=Role.OPERATOR)
             refusal = _check_permissions(caller, call)
         if refusal is not None:
             _audit(caller, peer, scope, call, refusal.problem.status)
@@ -95,7 +96,7 @@ class Guard:
             return
         scope["state"] = {**scope.get("state", {}), "caller": caller, "call": call}
         send = self._sessions.rechecking(send, caller, peer)
-        with self._session(caller, peer):
+        with self._acting_as(caller, peer):
             async with self._turn(caller, scope) as end_turn:
 
                 def on_reply_start(status: int) -> None:
@@ -105,23 +106,28 @@ class Guard:
                 await self._app(scope, receive, _watch_reply(send, on_reply_start))
 
     def _turn(self, caller: Caller, scope: Scope) -> AbstractAsyncContextManager[Callable[[], None]]:
-        """Queue all requests of a tenant, and the plans and traces of a viewer, until the reply begins.
+        """Make a request wait until the reply to the previous request of its queue has begun.
+
+        A tenant has one queue for all its requests. A viewer's token has one queue for its POST requests,
+        such as plans and traces. Other requests do not wait.
 
         A forwarded request has its own queue, or two hosts that ask each other would wait for each other.
         The context manager yields a function that lets the next request of the queue start.
         """
-        role, token = caller.user
-        is_post_of_viewer = role is Role.VIEWER and token and scope["method"] == "POST"
-        if caller.tenant is None and not is_post_of_viewer:
+        role, token_id = caller.user
+        has_viewer_token = role is Role.VIEWER and bool(token_id)
+        is_queued = caller.tenant is not None or (has_viewer_token and scope["method"] == "POST")
+        if not is_queued:
             return nullcontext(lambda: None)
-        is_waiting = waits(QueryParams(scope["query_string"]).multi_items()) > 0
-        queue_name = f"{caller.tenant or token} {caller.host}"
-        return self._turns.taken(queue_name, waits=is_waiting)
+        seconds_to_wait = waits(QueryParams(scope["query_string"]).multi_items())
+        queue_owner = caller.tenant or token_id
+        return self._turns.taken(f"{queue_owner} {caller.host}", waits=seconds_to_wait > 0)
 
     def _origin(self, headers: Headers) -> tuple[Role, str] | None:
         """Return the role and the token ID of the user behind another daemon's request.
 
-        An invalid token is dropped, or a caller could invent tokens to get a fresh rate limit for each.
+        The token ID is empty if the token is missing or invalid, so that a caller cannot invent tokens to
+        get a fresh rate limit for each.
         """
         role, _, token = headers.get(ORIGIN_HEADER, "").partition(" ")
         if role not in tuple(Role):
@@ -214,12 +220,14 @@ class Guard:
         if not caller.account:
             return None
         retry_after = self._rates.take(caller.account)
-        if not retry_after and not self._concurrent.free(caller.account):
-            retry_after = 1.0
-        return _refuse_too_many_requests(retry_after, self._rates) if retry_after else None
+        if retry_after:
+            return _refuse_too_many_requests(retry_after, self._rates)
+        if not self._concurrent.free(caller.account):
+            return _refuse_too_many_requests(seconds=1.0, rates=self._rates)
+        return None
 
     @contextmanager
-    def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
+    def _acting_as(self, caller: Caller, peer: Peer) -> Iterator[None]:
         """Publish the caller in the context variables, and hold one of its concurrency slots."""
         name_token = ACTING.set(caller.name)
         caller_token = CALLER.set(caller)
