@@ -122,12 +122,12 @@ def bridge_remedy(firewalls: list[Firewall], bridge: str, versions: list[int]) -
         f"--zone={zone} --add-forward",
         f"--zone={zone} --change-interface={bridge}",
     ]
-    known: dict[Firewall, Remedy] = {
+    by_firewall: dict[Firewall, Remedy] = {
         "ufw": _ufw([f"ufw route allow in on {bridge} out on {bridge}"]),
         "firewalld": _firewalld(options, f"--delete-zone={zone}"),
     }
     rule = _Rule(f'iifname "{bridge}" oifname "{bridge}"', f"-i {bridge} -o {bridge}")
-    return _forwarding_remedy(firewalls, known, [rule], versions, versions)
+    return _forwarding_remedy(firewalls, by_firewall, [rule], versions, docker_versions=versions)
 
 
 def exit_remedy(firewalls: list[Firewall], device: str, versions: list[int]) -> Remedy:
@@ -143,34 +143,41 @@ def exit_remedy(firewalls: list[Firewall], device: str, versions: list[int]) -> 
         f"--policy={policy} --add-ingress-zone=ANY",
         f"--policy={policy} --add-egress-zone={device}",
     ]
-    known: dict[Firewall, Remedy] = {
+    by_firewall: dict[Firewall, Remedy] = {
         "ufw": _ufw([f"ufw route allow {direction} on {device}" for direction in ("in", "out")]),
         "firewalld": _firewalld(options, f"--delete-policy={policy} and then --delete-zone={device}"),
     }
-    rules = [_Rule(f'{side}ifname "{device}"', f"-{side} {device}") for side in "io"]
-    return _forwarding_remedy(firewalls, known, rules, versions, [4])
+    rules = [
+        _Rule(nft=f'iifname "{device}"', iptables=f"-i {device}"),
+        _Rule(nft=f'oifname "{device}"', iptables=f"-o {device}"),
+    ]
+    return _forwarding_remedy(firewalls, by_firewall, rules, versions, docker_versions=[4])
 
 
 def _forwarding_remedy(
     firewalls: list[Firewall],
-    known: dict[Firewall, Remedy],
+    by_firewall: dict[Firewall, Remedy],
     rules: list[_Rule],
     versions: list[int],
     docker_versions: list[int],
 ) -> Remedy:
     """Return the remedy for the named firewalls and for all other chains that drop forwarded packets."""
-    remedies = [known[name] for name in firewalls if name in known]
+    remedies = [by_firewall[name] for name in firewalls if name in by_firewall]
     if "Docker" in firewalls:
         remedies += [_iptables("DOCKER-USER", version, rules) for version in docker_versions]
     dropping = find_dropping_chains("forward")
     chains = _for_versions(dropping.by_default, versions)
     if "ufw" in firewalls or "Docker" in firewalls:
+        # These programs use the chains of iptables, which the remedies above already open.
         chains = [chain for chain in chains if not chain.is_of_iptables]
     if not remedies and not chains:
+        # No chain drops by default, so the suspects are the chains that drop only some packets.
         chains = _for_versions(dropping.selectively, versions)
     remedies += [_accept_in(chain, rules) for chain in chains]
-    # The rules of iptables-legacy are not visible.
-    return _join(remedies or [_iptables("FORWARD", version, rules) for version in versions])
+    if not remedies:
+        # No visible rule drops, so assume iptables-legacy, whose rules are not visible.
+        remedies = [_iptables("FORWARD", version, rules) for version in versions]
+    return _join(remedies)
 
 
 def _for_versions(chains: list[Chain], versions: list[int]) -> list[Chain]:

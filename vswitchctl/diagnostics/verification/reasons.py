@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Why(StrEnum):
-    """The reason for a drop, unless it is `REACHES` or `UNDECIDED`."""
+    """The reason for a verdict. All values except `REACHES` and `UNDECIDED` name the cause of a drop."""
 
     REACHES = "reaches"
     RULE = "rule"
@@ -56,28 +56,27 @@ def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
     if verdict.entity:
         return verdict.entity
-    end = source if verdict.at_source else to
+    endpoint = source if verdict.at_source else to
     if verdict.why in (Why.TENANT, Why.NETWORK, Why.UNDECIDED):
         return Section.NETWORKS.id(to.network)
-    return "" if verdict.reaches else Section.INTERFACES.id(end.end)
+    return "" if verdict.reaches else Section.INTERFACES.id(endpoint.end)
 
 
 def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
-    end = source if verdict.at_source else to
+    endpoint = source if verdict.at_source else to
     name = split_entity(verdict.entity).name
+    allowed_by_rule = f"allowed by rule {verdict.rule} of ACL {name}"
     sentences = {
-        Why.REACHES: f"allowed by rule {verdict.rule} of ACL {name}"
-        if verdict.rule
-        else "nothing blocks the packet",
+        Why.REACHES: allowed_by_rule if verdict.rule else "nothing blocks the packet",
         Why.RULE: f"rule {verdict.rule} of ACL {name} denies {packet}",
-        Why.NO_RULE: f"no ACL rule of endpoint {end.end} allows {packet}",
+        Why.NO_RULE: f"no ACL rule of endpoint {endpoint.end} allows {packet}",
         Why.ADDRESS: "at least one of the two endpoints has no address of this IP version",
-        Why.ROUTE: f"endpoint {end.end} has no route for {packet}",
+        Why.ROUTE: f"endpoint {endpoint.end} has no route for {packet}",
         Why.NEXT_HOP: (
-            f"endpoint {end.end} sends the traffic ({packet}) to a next hop that is not on the path to the "
-            "destination"
+            f"endpoint {endpoint.end} sends the traffic ({packet}) to a next hop that is not on the path to "
+            "the destination"
         ),
         Why.TENANT: (
             f"the destination belongs to another tenant ({to.tenant}), and no router connects the two tenants"

@@ -16,13 +16,21 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, Way
 class UnmetExpectation(NamedTuple):
     """Two endpoints whose connectivity differs from the `expect` section of the topology file.
 
-    The field `expected` says whether the endpoints should be able to communicate.
+    The field `expected` says whether the endpoints should be able to communicate. The field `traffic`
+    is the index in `Expectations.traffic` of a kind of traffic that shows the difference.
     """
 
     source: str
     to: str
     expected: bool
     traffic: int
+
+
+class _Examples(NamedTuple):
+    """The indexes of one blocked and one allowed kind of traffic. An index is None if there is no match."""
+
+    blocked: int | None
+    allowed: int | None
 
 
 def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpectation]:
@@ -36,41 +44,51 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
     if expect is None or not expect.checks_groups:
         return
     expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
-    verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
+    examples_by_classes: dict[tuple[int, int], _Examples] = {}
     for a, b in expectations.pairs():
         if expectations.site.ways.leaves_into(
             expectations.endpoints[a].network, expectations.endpoints[b].network
         ):
             continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
         classes = expectations.class_of[a], expectations.class_of[b]
-        if classes not in verdicts:
-            verdicts[classes] = _find_blocked_and_allowed(expectations, expectations.verdicts(a, b))
-        blocked, allowed = verdicts[classes]
-        traffic_index = blocked if (a, b) in expected_pairs else allowed
-        if traffic_index is not None:
-            yield UnmetExpectation(a, b, (a, b) in expected_pairs, traffic_index)
+        if classes not in examples_by_classes:
+            examples_by_classes[classes] = _find_examples(expectations, expectations.verdicts(a, b))
+        examples = examples_by_classes[classes]
+        should_reach = (a, b) in expected_pairs
+        counterexample = examples.blocked if should_reach else examples.allowed
+        if counterexample is not None:
+            yield UnmetExpectation(source=a, to=b, expected=should_reach, traffic=counterexample)
 
 
-def _find_blocked_and_allowed(
-    expectations: Expectations, verdicts: Sequence[Verdict]
-) -> tuple[int | None, int | None]:
-    """Return the indexes of one blocked and one allowed kind of traffic between two endpoints.
+def _find_examples(expectations: Expectations, verdicts: Sequence[Verdict]) -> _Examples:
+    allowed = _find_allowed(expectations.traffic, verdicts)
+    return _Examples(blocked=_find_blocked(expectations.traffic, verdicts), allowed=allowed)
 
-    An index is None if there is no match. Partial blocking is ignored: for example, IPv4 counts as blocked
-    only if no IPv4 traffic gets through.
+
+def _find_allowed(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int | None:
+    """Return the index of the first kind of traffic that gets through without NAT, or None."""
+    for index, verdict in enumerate(verdicts):
+        if verdict.reaches and kinds[index].way is not Way.NAT:
+            return index
+    return None
+
+
+def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int | None:
+    """Return the index of a kind of direct traffic whose whole IP version is blocked, or None.
+
+    Partial blocking is ignored: for example, IPv4 counts as blocked only if no IPv4 traffic gets through.
     """
-    allowed = (number for number, verdict in enumerate(verdicts) if verdict.reaches)
-    reached = next((number for number in allowed if expectations.traffic[number].way is not Way.NAT), None)
-    versions: dict[int, list[int]] = {}
-    for number, (traffic, verdict) in enumerate(zip(expectations.traffic, verdicts, strict=True)):
-        if verdict.why is not Why.ADDRESS and not traffic.way:
-            versions.setdefault(traffic.version, []).append(number)
-    if len(versions) > 1:
-        versions.pop(0, None)  # Ignore non-IP traffic if IPv4 or IPv6 can be tested.
-    for numbers in versions.values():
-        if not any(verdicts[number].reaches for number in numbers):
-            return numbers[0], reached
-    return None, reached
+    indexes_by_version: dict[int, list[int]] = {}
+    for index, (traffic, verdict) in enumerate(zip(kinds, verdicts, strict=True)):
+        if verdict.why is not Why.ADDRESS and traffic.way == Way.DIRECT:
+            indexes_by_version.setdefault(traffic.version, []).append(index)
+    if len(indexes_by_version) > 1:
+        # Ignore non-IP traffic, which has the version 0, if IPv4 or IPv6 can be tested.
+        indexes_by_version.pop(0, None)
+    for indexes in indexes_by_version.values():
+        if not any(verdicts[index].reaches for index in indexes):
+            return indexes[0]
+    return None
 
 
 UNCONNECTED_REASONS = frozenset({Why.TENANT, Why.ADDRESS})
@@ -95,32 +113,34 @@ def matrix_views(
     members = [
         tuple(endpoint.end for endpoint in group if endpoint.end in shown) for group in expectations.classes
     ]
-    numbers = [number for number, ends in enumerate(members) if ends]
-    groups = tuple(
-        EndpointsView(
-            members=members[number],
-            tenant=expectations.classes[number][0].tenant,
-            network=expectations.classes[number][0].network,
-            acls=expectations.classes[number][0].station.acls,
+    shown_classes = [number for number, ends in enumerate(members) if ends]
+    groups = []
+    for number in shown_classes:
+        representative = expectations.classes[number][0]
+        groups.append(
+            EndpointsView(
+                members=members[number],
+                tenant=representative.tenant,
+                network=representative.network,
+                acls=representative.station.acls,
+            )
         )
-        for number in numbers
-    )
     source_classes = {expectations.class_of[end] for end in sources}
     target_classes = {expectations.class_of[end] for end in targets}
     return (
-        groups,
-        tuple(_build_cells(stored, expectations, numbers, source_classes, target_classes)),
+        tuple(groups),
+        tuple(_build_cells(stored, expectations, shown_classes, source_classes, target_classes)),
         tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic),
     )
 
 
 def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
     # For traffic on an indirect way, such as through NAT, list the same kind of traffic on the direct way.
-    direct = [
-        index
-        for index, kind in enumerate(kinds)
-        if traffic.way and not kind.way and kind.name == traffic.name
-    ]
+    direct: list[int] = []
+    if traffic.way != Way.DIRECT:
+        direct = [
+            index for index, kind in enumerate(kinds) if kind.way == Way.DIRECT and kind.name == traffic.name
+        ]
     return TrafficView.model_validate(
         {
             "name": traffic.name,
@@ -134,26 +154,30 @@ def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
 
 
 def _build_cells(
-    stored: Stored, expectations: Expectations, numbers: Sequence[int], sources: Set[int], targets: Set[int]
+    stored: Stored,
+    expectations: Expectations,
+    shown_classes: Sequence[int],
+    source_classes: Set[int],
+    target_classes: Set[int],
 ) -> Iterator[CellView]:
-    for index, a in enumerate(numbers):
-        for to, b in enumerate(numbers):
-            pair = next(expectations.pairs_of(a, b), None)
+    for row, source_class in enumerate(shown_classes):
+        for column, target_class in enumerate(shown_classes):
+            pair = next(expectations.pairs_of(source_class, target_class), None)
             if pair is None:
                 continue
             verdicts = expectations.verdicts(*pair)
             if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
                 continue
-            lines = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]
+            decisions = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]
             yield CellView(
-                source=index,
-                to=to,
-                pairs=expectations.count(a, b),
+                source=row,
+                to=column,
+                pairs=expectations.count(source_class, target_class),
                 reaches=tuple(verdict.reaches for verdict in verdicts),
                 why=tuple(verdict.why.value for verdict in verdicts),
-                reasons=tuple(reason for reason, _ in lines),
-                sources=tuple(line for _, line in lines),
-                selected=a in sources and b in targets,
+                reasons=tuple(reason for reason, _ in decisions),
+                sources=tuple(line for _, line in decisions),
+                selected=source_class in source_classes and target_class in target_classes,
             )
 
 
@@ -163,7 +187,9 @@ def decided_by(
     """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
     source, to = (expectations.endpoints[end] for end in pair)
     entity = deciding_entity(verdict, source, to)
-    return explain_verdict(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
+    reason = explain_verdict(verdict, source, to)
+    line = line_of(stored, entity, verdict.rule) if entity else None
+    return reason, line
 
 
 def expectation_views(
@@ -175,7 +201,7 @@ def expectation_views(
     """
     declared = stored.declared.endpoints().keys()
     for unmet in find_unmet_expectations(expectations):
-        if unmet.source in declared & sources and unmet.to in declared & targets:
+        if unmet.source in (declared & sources) and unmet.to in (declared & targets):
             pair = unmet.source, unmet.to
             verdict = expectations.verdicts(*pair)[unmet.traffic]
             reason, line = decided_by(stored, expectations, pair, verdict)

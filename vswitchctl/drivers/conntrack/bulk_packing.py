@@ -104,20 +104,30 @@ def _unsupported_reason(connection: Connection) -> str:
     reply = connection.reply
     is_ipv6 = ":" in original.source
     same_family = (
-        is_ipv6 == (":" in original.destination) == (":" in reply.source) == (":" in reply.destination)
+        (":" in original.destination) == is_ipv6
+        and (":" in reply.source) == is_ipv6
+        and (":" in reply.destination) == is_ipv6
     )
+    lacks_icmp_fields = original.icmp is None and reply.icmp is None
     if protocol in ("tcp", "udp"):
-        is_supported = original.icmp is None and reply.icmp is None
-    elif protocol not in (*ECHO_REQUEST_TYPES, "sctp"):
-        # An entry without ports, such as one of GRE, is written only to block the connection.
-        is_known = protocol_number(protocol) is not None and original.icmp is None and reply.icmp is None
-        is_supported = is_known and bool(connection.mark & ENDED) and not connection.translated
+        is_supported = lacks_icmp_fields
+    elif protocol in ECHO_REQUEST_TYPES:
+        is_supported = _is_ping(connection) and is_ipv6 == (protocol == "icmpv6")
+    elif protocol == "sctp":
+        is_supported = False
     else:
-        # An ICMP entry is supported only if it is a ping. SCTP has no pings, so it is never supported.
-        _, icmp_type, _ = original.icmp or (None, None, None)
-        is_echo_request = icmp_type is not None and icmp_type == ECHO_REQUEST_TYPES.get(protocol)
-        is_supported = is_echo_request and reply.icmp is not None and is_ipv6 == (protocol == "icmpv6")
+        # An entry without ports, such as one of GRE, is written only to block the connection.
+        is_known = protocol_number(protocol) is not None and lacks_icmp_fields
+        is_supported = is_known and bool(connection.mark & ENDED) and not connection.translated
     return "" if is_supported and same_family else UNSUPPORTED_PROTOCOL.format(protocol)
+
+
+def _is_ping(connection: Connection) -> bool:
+    """Check whether an ICMP or ICMPv6 connection began with an echo request."""
+    if connection.original.icmp is None or connection.reply.icmp is None:
+        return False
+    _, icmp_type, _ = connection.original.icmp
+    return icmp_type == ECHO_REQUEST_TYPES[connection.protocol]
 
 
 def _shape(connection: Connection) -> Shape:

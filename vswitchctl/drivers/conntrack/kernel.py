@@ -68,10 +68,11 @@ def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
     OSError if the kernel has no conntrack.
     """
     shapes, untransferable = group_by_shape(connections)
-    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
+    with closing(Channel(groups=0, protocol=NETLINK_NETFILTER)) as channel:
         errors = _send_requests(channel, shapes, zone, create=True)
         # If a conntrack entry already exists, retry the request without its NAT attributes.
-        # Linux cannot change an entry's NAT (ctnetlink_change_conntrack in nf_conntrack_netlink.c).
+        # Linux cannot change an entry's NAT, and replies with EOPNOTSUPP (ctnetlink_change_conntrack in
+        # nf_conntrack_netlink.c).
         existing = {
             connection for connection, code in errors if code == errno.EOPNOTSUPP and connection.translated
         }

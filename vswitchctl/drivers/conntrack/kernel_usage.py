@@ -30,7 +30,7 @@ _TIMEOUT = CTA["CTA_TIMEOUT"]
 
 def count_by_zone() -> Counter[int]:
     """Return the number of conntrack entries in each zone."""
-    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
+    with closing(Channel(groups=0, protocol=NETLINK_NETFILTER)) as channel:
         return Counter(map(_zone_of, _entries(channel)))
 
 
@@ -39,10 +39,11 @@ def evict(zones: Collection[int], count: int) -> int:
 
     This order takes closed and unanswered connections first, and then those that have been idle longest.
     """
-    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
+    with closing(Channel(groups=0, protocol=NETLINK_NETFILTER)) as channel:
         candidates = (_deletion(entry) for entry in _entries(channel) if _zone_of(entry) in zones)
-        errors = channel.run([request for _, request in heapq.nsmallest(count, candidates)])
-        return errors.count(None)
+        requests = [request for _seconds_left, request in heapq.nsmallest(count, candidates)]
+        errors = channel.run(requests)
+        return errors.count(None)  # A successful request has None as its error.
 
 
 def _entries(channel: Channel) -> Iterator[bytes]:
@@ -51,7 +52,7 @@ def _entries(channel: Channel) -> Iterator[bytes]:
 
 
 def _zone_of(entry: bytes) -> int:
-    """Return the zone of an entry. The search ends early, because the zone follows the two tuples."""
+    """Return the zone of an entry, or 0 if it names none. The zone comes early, after the two tuples."""
     offset = _FAMILY_HEADER_SIZE
     while offset < len(entry):
         length, kind = ATTRIBUTE.unpack_from(entry, offset)

@@ -52,9 +52,10 @@ def build_packets(
 ) -> tuple[list[Packets], Counter[str]]:
     """Build the OpenFlow packet-out messages that add the given connections to conntrack.
 
-    Without `placeholders`, a TCP entry keeps its direction, and an existing one only gets the new mark
-    (process_one in lib/conntrack.c sets the mark even for an invalid packet). Return the messages, and the
-    number of unsupported connections for each reason.
+    If `placeholders` is false, TCP entries are not reversed. An entry that already exists then only gets the
+    new mark (process_one in lib/conntrack.c sets the mark even for an invalid packet).
+
+    Return the messages, and the number of unsupported connections for each reason.
     """
     shapes, untransferable = group_by_shape(connections, _unsupported_nat_reason)
     batches = [_build_batch(shape, members, zone, placeholders) for shape, members in shapes.items()]
@@ -186,6 +187,7 @@ def _transport_header(shape: Shape) -> list[Part]:
 
 
 def _fixed_fields(shape: Shape) -> bytes:
+    """Return the bytes between the ports and the checksum. Other protocols get zeros to fill 8 bytes."""
     return _FIXED_HEADER_FIELDS.get(shape.protocol, bytes(2))
 
 

@@ -35,6 +35,9 @@ UNCONFIRMED = (
     "The destination host sends a probe to find out"
 )
 
+_CLOSED = "closed"
+"""The reason for skipping a closed connection. Unlike the other reasons, it is not counted for the user."""
+
 
 class Leaving(BaseModel):
     """A conntrack dump that the source host of a migration sends for one VM interface.
@@ -77,6 +80,7 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
     new, skipped = _parse_open_connections(lines)
     previous = set(old)
     # A connection whose mark or state has changed appears in both lists, and has not ended.
+    # Without removed lines, no connection can have ended, so the keys are not needed.
     open_keys = {_key(connection) for connection in new} if old else set()
     ended = tuple(connection for connection in old if _key(connection) not in open_keys)
     changed = tuple(connection for connection in new if connection not in previous)
@@ -106,7 +110,8 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
     connections = []
     skipped = Counter[str]()
     for line in lines:
-        protocol, original, reply, _, _, mark, labels, state, _, _ = parse_connection(line)
+        entry = parse_connection(line)
+        protocol, original, reply, _zone, _timeout, mark, labels, state, _helper, _parent = entry
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
             # Restore the direction of a conntrack entry that an earlier migration stored in reverse.
@@ -114,9 +119,9 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
-            # The zone and the other details are left out. Positional arguments keep this loop fast.
+            # The zone is reset to 0 and the timeout to None. Positional arguments keep this loop fast.
             connections.append(Connection(protocol, original, reply, 0, None, mark, labels))
-        elif reason:
+        elif reason != _CLOSED:
             skipped[reason] += 1
     return connections, skipped
 
@@ -153,13 +158,12 @@ def _key(connection: Connection) -> tuple[object, ...]:
 def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
     """Decide whether a migration should copy a connection to the destination host.
 
-    Return None to copy the connection, or a message that says why it is skipped. The message is empty for a
-    closed connection.
+    Return None to copy the connection, or else the reason why it is skipped.
     """
     states = frozenset(state.split("/"))  # Each side can have its own state, as in 'SYN_SENT/CLOSED'.
     if protocol == "tcp":
         if states <= _CLOSED_STATES:
-            return ""
+            return _CLOSED
         if states <= _OPENING_STATES and not renewed:
             return OPENING
     elif protocol == "sctp" and state != "ESTABLISHED":

@@ -40,6 +40,15 @@ _IA_HEADER_BYTES: Final = {IA_NA: 12, IA_TA: 4}
 _ETHERNET: Final = (1).to_bytes(2)
 _MIN_DUID_BYTES: Final = 3
 
+# An IA_NA has two timers after its IAID, and an IA Address option has two lifetimes after its address.
+_TIMERS: Final = slice(4, 12)
+_LIFETIMES: Final = slice(16, 24)
+_ZERO_TIMERS: Final = bytes(8)
+_ZERO_LIFETIMES: Final = bytes(8)
+
+_RELAY_HEADER: Final = struct.Struct("Bx16s16x")
+"""The message type, a hop count of zero, the link address and an empty peer address."""
+
 Options = Sequence[tuple[int, bytes]]
 Reserved = Sequence[Sequence[IPv6Address]]
 """The IPv6 addresses that are reserved for one client, grouped by subnet."""
@@ -79,10 +88,12 @@ def parse_request(message: bytes) -> Request | None:
     if kind == INFORMATION_REQUEST:
         return None if associations else request
     values = dict(options)
+    has_server_id = SERVER_ID in values
+    needs_server_id = kind in (REQUEST, RENEW, RELEASE, DECLINE)  # The other types must not have one.
     is_valid = (
         kind in SERVED_TYPES
         and len(values.get(CLIENT_ID, b"")) >= _MIN_DUID_BYTES
-        and (SERVER_ID in values) == (kind in (REQUEST, RENEW, RELEASE, DECLINE))
+        and has_server_id == needs_server_id
         and (kind != CONFIRM or request.addresses)
     )
     return request if is_valid else None
@@ -100,13 +111,13 @@ def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes)
         options += _option(CLIENT_ID, client_id)
     association = _served_association(request)
     if association:
-        options += _option(IA_NA, association.iaid + bytes(8))
+        options += _option(IA_NA, association.iaid + _ZERO_TIMERS)
     kind = INFORMATION_REQUEST if request.kind == INFORMATION_REQUEST else SOLICIT
     return (
-        struct.pack("Bx16s16x", RELAY_FORWARD, link.packed)
+        _RELAY_HEADER.pack(RELAY_FORWARD, link.packed)
         + _option(INTERFACE_ID, token)
         + _option(CLIENT_MAC, _ETHERNET + mac)
-        + _option(RELAY_MESSAGE, bytes([kind]) + request.transaction + options)
+        + _option(RELAY_MESSAGE, _message(kind, request, options))
     )
 
 
@@ -127,25 +138,28 @@ def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes |
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
     )
-    kind = REPLY
     if request.kind in (RELEASE, DECLINE):
-        body += _status(SUCCESS)
-    elif request.kind == CONFIRM:
-        body += _status(NOT_ON_LINK if request.addresses.difference(*reserved) else SUCCESS)
-    else:
-        timers, lifetimes = _offered_times(offer)
-        if reserved and _served_association(request) and not lifetimes:
-            return None
-        body += b"".join(_answer_associations(request, reserved, timers, lifetimes))
-        omitted = {CLIENT_ID, SERVER_ID, IA_NA}
-        if request.kind != SOLICIT:
-            omitted |= {PREFERENCE, STATUS}
-        elif RAPID_COMMIT in requested:
-            body += _option(RAPID_COMMIT, b"")
-        else:
-            kind = ADVERTISE
-        body += _without(offer, omitted)
-    return bytes([kind]) + request.transaction + body
+        return _message(REPLY, request, body + _status(SUCCESS))
+    if request.kind == CONFIRM:
+        unreserved = request.addresses.difference(*reserved)
+        return _message(REPLY, request, body + _status(NOT_ON_LINK if unreserved else SUCCESS))
+
+    timers, lifetimes = _offered_times(offer)
+    if reserved and _served_association(request) and not lifetimes:
+        return None
+    body += b"".join(_answer_associations(request, reserved, timers, lifetimes))
+    already_answered = {CLIENT_ID, SERVER_ID, IA_NA}
+    if request.kind != SOLICIT:
+        return _message(REPLY, request, body + _without(offer, already_answered | {PREFERENCE, STATUS}))
+    other_options = _without(offer, already_answered)
+    if RAPID_COMMIT in requested:
+        return _message(REPLY, request, body + _option(RAPID_COMMIT, b"") + other_options)
+    return _message(ADVERTISE, request, body + other_options)
+
+
+def _message(kind: int, request: Request, options: bytes) -> bytes:
+    """Return a message with the transaction ID of `request`."""
+    return bytes([kind]) + request.transaction + options
 
 
 def _served_association(request: Request) -> Association | None:
@@ -153,7 +167,7 @@ def _served_association(request: Request) -> Association | None:
 
     A client may send several IAs. An IA_NA that already lists addresses is preferred.
     """
-    return min(request.associations, key=lambda ia: (ia.code != IA_NA, not ia.addresses), default=None)
+    return max(request.associations, key=lambda ia: (ia.code == IA_NA, bool(ia.addresses)), default=None)
 
 
 def _offered_times(offer: Options) -> tuple[bytes, bytes]:
@@ -162,8 +176,9 @@ def _offered_times(offer: Options) -> tuple[bytes, bytes]:
     The lifetimes are empty if the offer contains no address.
     """
     association = dict(offer).get(IA_NA, b"")
-    address = dict(_parse_options(association[_IA_HEADER_BYTES[IA_NA] :])).get(IA_ADDRESS, b"")
-    return association[4:12], address[16:24]
+    inner_options = dict(_parse_options(association[_IA_HEADER_BYTES[IA_NA] :]))
+    address = inner_options.get(IA_ADDRESS, b"")
+    return association[_TIMERS], address[_LIFETIMES]
 
 
 def _answer_associations(
@@ -179,10 +194,11 @@ def _answer_associations(
         granted = list(_choose_addresses(reserved, requested)) if association is served else []
         entries = dict.fromkeys(granted, lifetimes)
         if request.kind in (RENEW, REBIND):
-            entries |= {address: bytes(8) for address in requested if address not in granted}
-        header = association.iaid + (timers if granted else bytes(8))
+            entries |= {address: _ZERO_LIFETIMES for address in requested if address not in granted}
+        header = association.iaid
+        if association.code == IA_NA:  # An IA_TA has no timers.
+            header += timers if granted else _ZERO_TIMERS
         body = b"".join(_option(IA_ADDRESS, address.packed + times) for address, times in entries.items())
-        header = header[: _IA_HEADER_BYTES[association.code]]  # An IA_TA has no timers.
         yield _option(association.code, header + (body or _status(NO_ADDRESSES)))
 
 

@@ -43,6 +43,7 @@ SERVER_PORT = 547
 DHCP6_MESSAGES: Final = (
     *frames.require(bpf.LOAD_HALF, frames.ETHERTYPE, frames.IPV6),
     *frames.require(bpf.LOAD_BYTE, frames.IPV6_NEXT_HEADER, socket.IPPROTO_UDP),
+    # The first word of the UDP header holds the source port and the destination port.
     *frames.require(bpf.LOAD_WORD, frames.IPV6_PAYLOAD, (CLIENT_PORT << 16) | SERVER_PORT),
 )
 """These BPF instructions accept only the DHCPv6 messages that clients send to a server."""
@@ -55,6 +56,14 @@ class Client(NamedTuple):
     address: bytes
 
 
+class _PendingRequest(NamedTuple):
+    """A request that has been forwarded to dnsmasq and awaits its reply."""
+
+    client: Client
+    request: messages.Request
+    reserved: messages.Reserved
+
+
 class Dhcp6Proxy:
     """A proxy between DHCPv6 clients and one dnsmasq. It leaves retransmission to the clients."""
 
@@ -62,7 +71,7 @@ class Dhcp6Proxy:
         self._instance = instance
         self._clients = clients
         self._reservations = Reservations(instance.directory)
-        self._pending: dict[bytes, tuple[Client, messages.Request, messages.Reserved]] = {}
+        self._pending: dict[bytes, _PendingRequest] = {}
         self._relay: socket.socket | None = None
         self._next_warning = 0.0
         self._next_decline_warning = 0.0
@@ -102,7 +111,7 @@ class Dhcp6Proxy:
         token = os.urandom(8)  # dnsmasq repeats the token, which leads from its reply to the request.
         forwarded = messages.relay_forward(request, client.mac, link, token)
         self._current_relay().sendto(forwarded, (ALL_SERVERS, SERVER_PORT))
-        self._pending[token] = client, request, reserved
+        self._pending[token] = _PendingRequest(client, request, reserved)
         if len(self._pending) > MAX_PENDING_REQUESTS:
             oldest_token = next(iter(self._pending))
             del self._pending[oldest_token]

@@ -155,7 +155,7 @@ def question_name(request: bytes) -> str:
 
 
 def names_in_question(request: bytes) -> list[str]:
-    """Return the name of an acceptable query. That of an SRV query is followed by the host name in it."""
+    """Return the name in an acceptable query. For an SRV query, also return the host part of that name."""
     name = question_name(request)
     service = _SERVICE_NAME.fullmatch(name)
     if not service:
@@ -181,8 +181,10 @@ def _first_question(request: bytes) -> bytes:
 
 
 def _is_edns_record(data: bytes) -> bool:
-    length = len(data) - _OPT_RECORD.size
-    return length >= 0 and _OPT_RECORD.unpack_from(data) == (0, OPT, length)
+    if len(data) < _OPT_RECORD.size:
+        return False
+    name_length, record_type, data_length = _OPT_RECORD.unpack_from(data)
+    return bool(name_length == 0 and record_type == OPT and data_length == len(data) - _OPT_RECORD.size)
 
 
 class QueryLimit:
@@ -196,7 +198,7 @@ class QueryLimit:
         self._next_warning = self._filled_at
 
     def charge(self, reply: bytes, cost: float = 1.0) -> None:
-        """Count a reply that the relay must parse as one more query for each 256 bytes."""
+        """Charge for the work of parsing a reply. Each full 256 bytes cost as much as one more query."""
         self._tokens -= len(reply) // 256 * cost
 
     def allows_query(self, cost: float = 1.0) -> bool:

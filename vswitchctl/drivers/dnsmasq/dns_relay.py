@@ -53,17 +53,21 @@ MAX_PENDING_QUERIES: Final = 1024
 """If this many queries of one network are waiting for a reply, the relay drops further queries."""
 
 RECEIVE_BUFFER: Final = 1 << 20
-"""The bytes of a socket buffer that holds this many queries while the keeper is busy."""
+"""The size of the UDP socket's buffer, which holds `MAX_PENDING_QUERIES` while the keeper is busy."""
 
 SO_RCVBUFFORCE: Final = 33
 """This socket option (asm-generic/socket.h) is not limited by net.core.rmem_max."""
 
 
 class _Servers(NamedTuple):
-    """The resolvers of a network, and those that take the place of a resolver on the host itself."""
+    """The resolvers of a network for one transport protocol, UDP or TCP.
 
-    configured: Resolvers
-    remote: Resolvers
+    `usual` gets the ordinary queries. `off_host` excludes any resolver on this host, and gets the queries
+    that concern the host's private names.
+    """
+
+    usual: Resolvers
+    off_host: Resolvers
 
 
 class Relay(asyncio.DatagramProtocol):
@@ -82,7 +86,7 @@ class Relay(asyncio.DatagramProtocol):
         self._cache = ReplyCache()
         self._find_learner = find_learner
         self._limit = limit
-        self._resolvers = directory / RESOLVERS
+        self._resolvers_file = directory / RESOLVERS
         self._udp = _Servers(Resolvers(ask_by_udp), Resolvers(ask_by_udp))
         self._tcp = _Servers(Resolvers(ask_by_tcp), Resolvers(ask_by_tcp))
         self._namespace = NETNS_DIR / directory.name
@@ -133,7 +137,7 @@ class Relay(asyncio.DatagramProtocol):
             query.add_done_callback(self._queries.discard)
 
     async def _answer(self, request: bytes, servers: _Servers) -> bytes:
-        """Return the reply to a request, as soon as the switch allows the addresses in it."""
+        """Return the reply to a request. If an ACL lists the name, the switch first learns its addresses."""
         code = refusal_code(request)
         if code is not None:
             return error_reply(request, code)
@@ -141,12 +145,13 @@ class Relay(asyncio.DatagramProtocol):
         learner = self._find_learner()
         if learner is not None and all(map(learner.refuses, asked)):
             return error_reply(request, REFUSED)
-        configured = self._resolvers.read_text().split()
+        configured = self._resolvers_file.read_text().split()
         rules = learner.rules if learner else None
-        self._cache.follow((rules, configured))
+        self._cache.follow((rules, configured))  # This empties the cache if either value has changed.
         # The relay caches only in networks whose ACLs list DNS names. Elsewhere, dnsmasq has the cache.
         has_name_rules = rules is not None and bool(rules.patterns)
-        uses_cache = has_name_rules and servers is self._udp
+        is_udp = servers is self._udp
+        uses_cache = has_name_rules and is_udp
         reply = self._cache.find(request) if uses_cache else None
         cost = CACHED_COST if reply else 1.0
         if not self._limit.allows_query(cost):
@@ -166,9 +171,9 @@ class Relay(asyncio.DatagramProtocol):
             addresses += host_resolvers() if text == "host" else [text]
         remote = [address for address in addresses if not is_on_this_host(address)]
         if remote == addresses:  # No resolver runs on this host.
-            return await servers.configured.resolve(query, addresses)
+            return await servers.usual.resolve(query, addresses)
         if not self._private_names.is_asked_for(query):
-            reply = await servers.configured.resolve(query, addresses)
+            reply = await servers.usual.resolve(query, addresses)
             if reply is None or not self._private_names.are_revealed_by(reply):
                 return reply
         # The query or its reply concerns a private name of the host, so only other resolvers may answer.
@@ -176,7 +181,7 @@ class Relay(asyncio.DatagramProtocol):
             remote += [address for address in upstream_resolvers() if not is_on_this_host(address)]
         if not remote:
             return error_reply(query, NXDOMAIN)
-        return await servers.remote.resolve(query, remote)
+        return await servers.off_host.resolve(query, remote)
 
     async def _learn(self, asked: list[str], reply: bytes, cost: float) -> None:
         """Let the switch allow the addresses in a reply, if an ACL lists one of the names in the query."""

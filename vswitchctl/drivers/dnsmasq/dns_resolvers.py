@@ -58,7 +58,7 @@ class _Resolver:
     def timeout(self) -> float:
         """Return how many seconds to wait for this DNS resolver.
 
-        A negative reply from a backup resolver, such as NXDOMAIN, does not shorten the wait.
+        The limit applies when another resolver has already sent a negative reply, such as NXDOMAIN.
         """
         return SHORT_HEAD_START if time.monotonic() < self.silent_until else RESOLVER_TIMEOUT
 
@@ -105,18 +105,20 @@ class Resolvers:
 
     async def _run(self, race: _Race, query: bytes) -> None:
         """Query the DNS resolvers in priority order, until a reply is accepted or all of them fail."""
+        # Start one resolver after another, and give each a head start over the next.
         deadlines = []
         for resolver in tuple(self._resolvers.values()):
             attempt = await race.start(resolver.ask(self._send, query))
             deadlines.append((attempt, time.monotonic() + resolver.timeout))
-            await race.wait(attempt, resolver.head_start, unless=_is_conclusive)
+            await race.wait(attempt, resolver.head_start, stop_on=_is_conclusive)
             if race.has(_is_conclusive):
                 break
+        # Wait until any reply is conclusive, or until all attempts have ended.
         for attempt, _ in deadlines:
-            await race.wait(attempt, None, unless=_is_conclusive)
+            await race.wait(attempt, seconds=None, stop_on=_is_conclusive)
         # Before accepting NXDOMAIN or an empty reply, wait for the resolvers with a higher priority.
         for attempt, deadline in deadlines:
-            await race.wait(attempt, deadline - time.monotonic(), unless=has_records)
+            await race.wait(attempt, deadline - time.monotonic(), stop_on=has_records)
             reply = attempt.result() if attempt.done() else None
             if reply and _is_conclusive(reply):
                 return
@@ -131,19 +133,19 @@ class _Race:
     async def start(self, request: Awaitable[bytes | None]) -> asyncio.Future[bytes | None]:
         """Start a DNS query to one resolver in the background, and return the running task."""
         self._attempts.append(asyncio.ensure_future(request))
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # Let the task begin before the caller starts to measure its time.
         return self._attempts[-1]
 
     async def wait(
-        self, attempt: asyncio.Future[bytes | None], seconds: float | None, unless: Callable[[bytes], bool]
+        self, attempt: asyncio.Future[bytes | None], seconds: float | None, stop_on: Callable[[bytes], bool]
     ) -> None:
         """Wait until the given DNS query has finished, or until the timeout expires.
 
-        Stop waiting early if any resolver sends a reply for which `unless(reply)` is true.
+        Stop waiting early if any resolver sends a reply for which `stop_on(reply)` is true.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                while not (attempt.done() or self.has(unless)):
+                while not (attempt.done() or self.has(stop_on)):
                     pending = [task for task in self._attempts if not task.done()]
                     await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
 
@@ -157,7 +159,7 @@ class _Race:
         A usable reply is preferred to a failure. Among equally good replies, the resolver that is listed
         first wins.
         """
-        return min(self._replies(), key=is_failure, default=None)
+        return min(self._replies(), key=is_failure, default=None)  # False sorts before True.
 
     def cancel(self) -> None:
         for attempt in self._attempts:

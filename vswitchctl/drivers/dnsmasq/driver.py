@@ -40,7 +40,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 
 KEEPER_RESTART_INTERVAL: Final = 10.0
-"""The process that supervises dnsmasq is restarted at most once in this many seconds."""
+"""The keeper, which supervises dnsmasq, is restarted at most once in this many seconds."""
 
 
 class ServiceDriver:
@@ -57,11 +57,13 @@ class ServiceDriver:
     ) -> None:
         """Create the driver, and find the existing dnsmasq instances.
 
-        If the process that supervises dnsmasq exits, a background thread calls `keeper_ended()`. The next
-        call to `bring()` restarts that process. `switch_sockets` returns the switch's run directory.
+        If the keeper process exits, a background thread calls `keeper_ended()`. The next
+        call to `bring()` restarts that process. `switch_sockets` returns the switch's run directory, and
+        its default returns the current directory.
         """
         self._directory = directory
         self._keeper_ended = keeper_ended
+        # The services that `bring` has last applied. This is empty after a failure, so that all are retried.
         self._running: Mapping[str, ServiceSpec] = {}
         self._keeper: subprocess.Popen[bytes] | None = None
         self._namespaces = {instance.namespace for instance in list_instances(directory)}
@@ -104,11 +106,12 @@ class ServiceDriver:
             return {}
         failures: dict[Owner, str] = {}
         # Skip each dnsmasq process that is still running and whose configuration has not changed.
-        current = self._running if self._keeper_runs and not moved else {}
+        must_check_all = not self._keeper_runs or moved
+        applied = {} if must_check_all else self._running
         outdated = {
             namespace: spec
             for namespace, spec in services.items()
-            if current.get(namespace) != spec or not Instance(self._directory / namespace).has_process
+            if applied.get(namespace) != spec or not Instance(self._directory / namespace).has_process
         }
         with lock_directory(self._directory):
             for namespace, spec in outdated.items():
@@ -119,9 +122,10 @@ class ServiceDriver:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in outdated.values()} - failures.keys())
             only_clients_changed = all(
-                _differ_in_clients(current.get(name), spec) for name, spec in outdated.items()
+                _differ_only_in_clients(applied.get(name), spec) for name, spec in outdated.items()
             )
-            # The new keeper needs this lock before it stops the old one, and then finds both pidfiles.
+            # Wake the keeper under the lock. A new keeper waits for the lock before it stops the old one,
+            # so the pidfiles of both are in place by then.
             if failures or not only_clients_changed:
                 self._wake_keeper()
         self._running = {} if failures else services
@@ -130,7 +134,7 @@ class ServiceDriver:
     def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
         """Set up packet filtering in dnsmasq's namespace, and then update dnsmasq.
 
-        Filtering is set up only once, because the supervisor process maintains it afterwards. dnsmasq is
+        Filtering is set up only once, because the keeper maintains it afterwards. dnsmasq is
         updated even if the setup fails.
         """
         try:
@@ -156,7 +160,7 @@ class ServiceDriver:
         return self._keeper is not None and self._keeper.poll() is None
 
     def _wake_keeper(self) -> None:
-        """Tell the dnsmasq supervisor process to check all instances, or start it if it is not running."""
+        """Tell the keeper to check all instances, or start it if it is not running."""
         if self._keeper is not None and self._keeper_runs:
             self._keeper.send_signal(signal.SIGHUP)
             return
@@ -194,10 +198,10 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
     return process
 
 
-def _differ_in_clients(old: ServiceSpec | None, new: ServiceSpec) -> bool:
+def _differ_only_in_clients(old: ServiceSpec | None, new: ServiceSpec) -> bool:
     """Check whether only the DHCP reservations, DHCP options or DNS names have changed.
 
-    The process that supervises dnsmasq does not need to be notified of these changes.
+    The keeper does not need to be notified of these changes.
     """
     if old is None or old == new:
         return False

@@ -100,7 +100,7 @@ Another tenant needs a new process. The file is missing if release 0.8.0 started
 """
 
 LOADED: Final = "loaded"
-"""The name of a marker file, which shows that dnsmasq has loaded its current configuration.
+"""The name of a file with the PID of the dnsmasq that has loaded the current configuration.
 
 If the file is missing, a configuration change was interrupted. The daemon then restarts dnsmasq to clear
 stale leases.
@@ -211,6 +211,7 @@ class Instance:
         if not text:
             return None
         network, bridge, sockets, values = json.loads(text)
+        # JSON has turned the tuples among the fields into lists.
         rules = NameRules._make(tuple(value) if isinstance(value, list) else value for value in values)
         return RelayInput(network, bridge, sockets, rules)
 
@@ -259,7 +260,7 @@ class Instance:
     def can_restart(self) -> bool:
         """Check whether the installed dnsmasq runs and accepts the settings.
 
-        `update` has to finish an interrupted change first, and restarts dnsmasq anyway.
+        Return False after an interrupted change, because `update` must finish it and then restarts dnsmasq.
         """
         check = "--test", f"--conf-file={self.directory / SETTINGS}"
         return self._read(LOADED) is not None and program_output(find_dnsmasq(), *check) is not None
@@ -273,8 +274,12 @@ class Instance:
         self._prepare_directory()
         changed = {name: text for name, text in files.items() if self._read(name) != text}
         pid = self.pid
-        must_start = pid is None or self._read(LOADED) != str(pid) or self._needs_restart(changed)
-        must_start = must_start or self._has_new_device()
+        must_start = (
+            pid is None
+            or self._read(LOADED) != str(pid)
+            or self._needs_restart(changed)
+            or self._has_new_device()
+        )
         if not must_start and not changed:
             return False
         (self.directory / LOADED).unlink(missing_ok=True)
@@ -449,11 +454,15 @@ def stop_keeper(directory: Path) -> None:
 
 
 def make_way_for_keeper(directory: Path) -> None:
-    """Leave at most one keeper running, for its successor to stop. Hold the directory's lock."""
+    """Leave at most one keeper running, and record it as the former keeper for its successor to stop.
+
+    The caller must hold the directory's lock.
+    """
     current = directory / KEEPER_PIDFILE
     former = directory / FORMER_KEEPER_PIDFILE
     if read_pid(former, KEEPER) is not None:
-        stop_by_pidfile(current)  # This one has never taken over.
+        # The current keeper has never taken over, because the former one still runs.
+        stop_by_pidfile(current)
     elif current.exists():
         current.replace(former)
 

@@ -16,6 +16,7 @@ from functools import partial
 from itertools import chain
 from logging.handlers import SysLogHandler
 from pathlib import Path
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from vswitchctl.drivers.dnsmasq.dns_queries import QueryLimit
@@ -43,6 +44,20 @@ UPDATE_CHECK_INTERVAL = 10.0
 """The keeper checks at this interval whether an update has replaced dnsmasq or one of its libraries."""
 
 
+class _WatchedProcess(NamedTuple):
+    """A running dnsmasq. Its pidfd becomes readable when the process exits."""
+
+    pid: int
+    pidfd: int
+
+
+class _Restarts(NamedTuple):
+    """The number of recent restarts of a dnsmasq, and the event loop's time of the last one."""
+
+    attempts: int = 0
+    last_start: float = 0.0
+
+
 class Keeper:
     """Supervises all dnsmasq instances whose configuration files are under one directory."""
 
@@ -50,10 +65,9 @@ class Keeper:
         self._directory = directory
         self._log = RestartLog(directory)
         self._changed = asyncio.Event()
-        # The PID and the pidfd of each running dnsmasq, by namespace.
-        self._watched: dict[str, tuple[int, int]] = {}
-        # The number of recent restarts and the time of the last one, by namespace.
-        self._attempts: dict[str, tuple[int, float]] = {}
+        # The keys of these four dictionaries are namespaces.
+        self._watched: dict[str, _WatchedProcess] = {}
+        self._restarts: dict[str, _Restarts] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
         self._learners = NameLearners(directory)
@@ -97,74 +111,83 @@ class Keeper:
             by_namespace = {instance.namespace: instance for instance in list_instances(self._directory)}
             domains = (instance.domains for instance in by_namespace.values())
             self._private_names.set_domains(chain.from_iterable(domains))
-            for name in self._watched.keys() - by_namespace.keys():
-                self._stop_watching(name)
-            for name in (self._relays.keys() | self._guards.keys()) - by_namespace.keys():
-                await self._close_relay_and_guard(name)
+            for namespace in self._watched.keys() - by_namespace.keys():
+                self._stop_watching(namespace)
+            for namespace in (self._relays.keys() | self._guards.keys()) - by_namespace.keys():
+                await self._close_relay_and_guard(namespace)
             for instance in by_namespace.values():
                 self._supervise(instance, loop)
                 relay = self._relays.get(instance.namespace)
                 if relay is None or relay.outdated:
-                    await self._enter(instance)
+                    await self._open_relay_and_guard(instance)
             await self._changed.wait()
 
     def _supervise(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
         """Restart dnsmasq if it has exited, and watch the process for its next exit."""
-        name = instance.namespace
+        namespace = instance.namespace
         pid = instance.pid
         if pid is None:
             # Read dnsmasq's PID again under the lock, in case the daemon was just restarting dnsmasq.
             with lock_directory(self._directory):
                 pid = instance.pid
-        watched_pid, _ = self._watched.get(name, (0, 0))
-        if pid is not None and pid == watched_pid:
+        watched = self._watched.get(namespace)
+        if watched is not None and watched.pid == pid:
             return
-        self._stop_watching(name)
+        self._stop_watching(namespace)
         if pid is None:
-            attempts, last_start = self._attempts.get(name, (0, 0.0))
-            attempts = 0 if loop.time() - last_start > STEADY_SECONDS else attempts
-            wait = backoff(attempts)
-            if loop.time() - last_start < wait:
-                loop.call_later(wait - (loop.time() - last_start), self._changed.set)
-                return
-            self._attempts[name] = attempts + 1, loop.time()
-            pid = self._start(instance)
+            pid = self._restart_with_backoff(instance, loop)
+        if pid is not None:
+            self._watch(namespace, pid, loop)
+
+    def _restart_with_backoff(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> int | None:
+        """Start dnsmasq and return its PID. If it is too early or fails, schedule a retry and return None."""
+        attempts, last_start = self._restarts.get(instance.namespace, _Restarts())
+        if loop.time() - last_start > STEADY_SECONDS:
+            attempts = 0
+        wait = backoff(attempts)
+        if loop.time() - last_start < wait:
+            loop.call_later(wait - (loop.time() - last_start), self._changed.set)
+            return None
+        self._restarts[instance.namespace] = _Restarts(attempts + 1, last_start=loop.time())
+        pid = self._start(instance)
         if pid is None:
             loop.call_later(1.0, self._changed.set)
-            return
+        return pid
+
+    def _watch(self, namespace: str, pid: int, loop: asyncio.AbstractEventLoop) -> None:
         try:
             pidfd = pidfd_open(pid)
         except ProcessLookupError:
             self._changed.set()
             return
-        self._watched[name] = pid, pidfd
-        loop.add_reader(pidfd, self._on_exit, name)
+        self._watched[namespace] = _WatchedProcess(pid, pidfd)
+        loop.add_reader(pidfd, self._on_exit, namespace)
 
     def _start(self, instance: Instance) -> int | None:
         with lock_directory(self._directory):
             if not instance.wanted:
                 return None
             if instance.pid is None:
-                name = process_name(instance.owner)
+                process = process_name(instance.owner)
                 failure = ""
                 try:
                     instance.start()
                 except (VswitchctlError, OSError) as error:
                     failure = str(error)
-                self._log.add(name, LOG_COMMAND, failure)
+                self._log.add(process, LOG_COMMAND, failure)
             return instance.pid
 
-    def _on_exit(self, name: str) -> None:
-        self._stop_watching(name)
+    def _on_exit(self, namespace: str) -> None:
+        self._stop_watching(namespace)
         self._changed.set()
 
-    def _stop_watching(self, name: str) -> None:
-        _, pidfd = self._watched.pop(name, (0, 0))
-        if pidfd:
-            asyncio.get_running_loop().remove_reader(pidfd)
-            os.close(pidfd)
+    def _stop_watching(self, namespace: str) -> None:
+        watched = self._watched.pop(namespace, None)
+        if watched is not None:
+            asyncio.get_running_loop().remove_reader(watched.pidfd)
+            os.close(watched.pidfd)
 
-    async def _enter(self, instance: Instance) -> None:
+    async def _open_relay_and_guard(self, instance: Instance) -> None:
         """Start the DNS relay for a dnsmasq instance, and start monitoring its packet filter."""
         await self._close_relay_and_guard(instance.namespace)
         owner = instance.owner

@@ -18,7 +18,10 @@ from typing import Final
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 
-_QUERY: Final = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + b"\x11vswitchctl-health\0" + struct.pack("!HH", 1, 1)
+_HEADER: Final = struct.pack("!6H", 1, 0, 1, 0, 0, 0)  # The query has the ID 1, no flags and one question.
+_TYPE_A_CLASS_IN: Final = struct.pack("!HH", 1, 1)
+
+_QUERY: Final = _HEADER + b"\x11vswitchctl-health\0" + _TYPE_A_CLASS_IN
 """The health check sends this DNS query for the A record of 'vswitchctl-health'.
 
 dnsmasq replies by itself, because its option `domain-needed` forbids forwarding a name without a dot.
@@ -51,7 +54,8 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
                 if not events:
                     break
                 for event, _ in events:
-                    selector.unregister(waiting.pop(event.data))
+                    answered_socket = waiting.pop(event.data)  # The event's data is the namespace.
+                    selector.unregister(answered_socket)
         return opened - waiting.keys()
 
 

@@ -70,9 +70,9 @@ class PrivateNames:
         A name of /etc/hosts may exist in the DNS too. An answer from the file is authoritative or has TTL 0.
         """
         self._read_hosts_file()
-        is_own = is_authoritative(reply)
+        authoritative = is_authoritative(reply)
         try:
-            if is_own and read_name(reply, QUESTION_OFFSET) in self._host_names:
+            if authoritative and read_name(reply, QUESTION_OFFSET) in self._host_names:
                 return True
             for record in read_records(reply):
                 names = [read_name(reply, record.start)]
@@ -80,9 +80,10 @@ class PrivateNames:
                     names.append(read_name(reply, record.data))
                 if any(map(self._is_in_network, names)):
                     return True
-                if (is_own or not record.ttl) and not self._host_names.isdisjoint(names):
+                may_be_from_hosts_file = authoritative or record.ttl == 0
+                if may_be_from_hosts_file and not self._host_names.isdisjoint(names):
                     return True
-        except ValueError:
+        except ValueError:  # A reply that cannot be parsed counts as private.
             return True
         return False
 
@@ -99,6 +100,8 @@ class PrivateNames:
                 return
             names = {socket.gethostname().lower(), *_SYNTHETIC}
             for line in self._hosts_file.read_text(errors="replace").lower().splitlines():
-                names.update(name.removesuffix(".") for name in line.partition("#")[0].split()[1:])
+                entry, _, _comment = line.partition("#")
+                names_after_address = entry.split()[1:]
+                names.update(name.removesuffix(".") for name in names_after_address)
             self._host_names = names - {""}
             self._version = version

@@ -50,6 +50,10 @@ CHADDR = _DHCP_MESSAGE + 28
 COOKIE = _DHCP_MESSAGE + 236
 OPTIONS = _DHCP_MESSAGE + 240
 
+# These masks select parts of the field at IPV4_FRAGMENT (RFC 791 section 3.1).
+_MORE_FRAGMENTS = 0x2000
+_FRAGMENT_OFFSET = 0x1FFF
+
 ARP = 0x0806
 IPV4 = 0x0800
 IPV6 = 0x86DD
@@ -124,17 +128,17 @@ def _check_ipv4() -> Iterator[Line]:
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMP, then="icmp")
     yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
     # The filter drops fragments, because a later fragment could hide the DHCP message type.
-    yield Instruction(bpf.IF_ANY_BIT, 0x3FFF, then="drop")
+    yield Instruction(bpf.IF_ANY_BIT, _MORE_FRAGMENTS | _FRAGMENT_OFFSET, then="drop")
     yield Instruction(bpf.LOAD_BYTE, IPV4_PROTOCOL)
-    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_TCP, then="tcp")
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_TCP, then="dns4")
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_UDP, otherwise="drop")
     yield Instruction(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT)
     yield Instruction(bpf.IF_EQUAL, DHCP_PORT, then="dhcp")
-    yield "tcp"
+    yield "dns4"  # UDP that is not DHCP also continues here.
     yield from _accept_only(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT, DNS_PORT)
     yield "icmp"
     yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
-    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Accept non-initial IPv4 fragments.
+    yield Instruction(bpf.IF_ANY_BIT, _FRAGMENT_OFFSET, then="accept")  # Accept non-initial IPv4 fragments.
     yield from _accept_only(bpf.LOAD_BYTE, IPV4_PAYLOAD, ICMP_ECHO_REQUEST)
 
 
@@ -149,11 +153,12 @@ def _check_dhcp_client() -> Iterator[Line]:
     yield from _compare(bpf.LOAD_HALF, SOURCE_MAC + 4, CHADDR + 4, otherwise="drop")
     yield from require(bpf.LOAD_WORD, GIADDR, 0)
     yield from _compare(bpf.LOAD_WORD, IPV4_SOURCE, CIADDR, then="options")
-    yield Instruction(bpf.IF_EQUAL, 0, then="options")
+    yield Instruction(bpf.IF_EQUAL, 0, then="options")  # This tests ciaddr, which `_compare` loaded last.
     # Accept a DHCPREQUEST from 0.0.0.0, because some clients rebind their lease from that address.
     # A DHCPREQUEST cannot steal another client's address, because dnsmasq checks the reservations.
     yield from require(bpf.LOAD_WORD, IPV4_SOURCE, 0)
-    yield from require(bpf.LOAD_HALF, OPTIONS, MESSAGE_TYPE << 8 | 1)
+    # The first option must then be the message type, with a length of 1.
+    yield from require(bpf.LOAD_HALF, OPTIONS, (MESSAGE_TYPE << 8) | 1)
     yield from _accept_only(bpf.LOAD_BYTE, OPTIONS + 2, REQUEST)
 
 
@@ -165,21 +170,24 @@ def _check_dhcp_type() -> Iterator[Line]:
     """
     yield Instruction(bpf.LOAD_WORD, COOKIE)
     yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")
-    yield Instruction(bpf.SET_X, OPTIONS)
+    yield Instruction(bpf.SET_X, OPTIONS)  # Register X holds the offset of the current option.
     for number in range(MAX_OPTIONS_SEARCHED):
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 0)
         yield Instruction(bpf.IF_EQUAL, MESSAGE_TYPE, then="message type")
         yield Instruction(bpf.IF_EQUAL, END, then="accept")
         # Drop messages with DHCP option 52 (overload), which could hide the message type in the 'file' field.
         yield Instruction(bpf.IF_EQUAL, OVERLOAD, then="drop")
+        # Register A gets the number of bytes that follow the option's code: the length byte and the value.
+        # A PAD option has neither, and A already holds its code, which is 0.
         yield Instruction(bpf.IF_EQUAL, PAD, then=f"skip {number}")
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 1)
         yield Instruction(bpf.ADD, 1)
         yield f"skip {number}"
+        # Move to the next option: X = X + A + 1.
         yield from (Instruction(bpf.ADD, 1), Instruction(bpf.ADD_X), Instruction(bpf.COPY_A_TO_X))
     yield Instruction(bpf.RETURN, TC_ACT_SHOT)
     yield "message type"
-    yield from require(bpf.LOAD_BYTE_AFTER_X, 1, 1)
+    yield from require(bpf.LOAD_BYTE_AFTER_X, offset=1, value=1)  # The option's length must be 1.
     yield from _accept_only(bpf.LOAD_BYTE_AFTER_X, 2, DISCOVER, REQUEST, RELEASE, INFORM)
 
 
@@ -207,7 +215,7 @@ PROGRAM: Final = bpf.assemble(
         "dhcp",
         *_check_dhcp_client(),
         *_VERDICTS,
-        "options",
+        "options",  # A jump to this label continues with the second section.
     ]
 ) + bpf.assemble([*_check_dhcp_type(), *_VERDICTS])
 

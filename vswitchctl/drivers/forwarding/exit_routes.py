@@ -1,5 +1,7 @@
 """Ask the kernel how the host routes the packets of a router, for the nftables rules, `status` and `trace`.
 
+The argument `found` is the `Exit` of the router, which describes its connection to this host.
+
 All functions may raise OSError and ApplyError.
 """
 
@@ -11,14 +13,18 @@ from typing import NamedTuple
 
 from vswitchctl.drivers.forwarding.listeners import Listener, find_listeners
 from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender, WayOut, list_routes
-from vswitchctl.drivers.forwarding.routing_rules import matching_rules
+from vswitchctl.drivers.forwarding.routing_rules import RoutingRule, matching_rules
 from vswitchctl.drivers.host_ports import topology_devices
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, port_range
 
 
 class HostForward(NamedTuple):
-    """A port forward with the addresses at which the host opens it now. The file may name the address."""
+    """A port forward with the addresses at which the host opens it now.
+
+    `is_named` is true if the topology file gives the forward an address. Otherwise, the forward uses the
+    addresses of the host's default IPv4 way.
+    """
 
     protocol: str
     ports: str
@@ -33,7 +39,7 @@ class ExitWays(NamedTuple):
     """The ways of one router through its host.
 
     - `default` has the way to the internet for each IP version.
-    - `further` has the devices with the address of a port forward that names one.
+    - `further` has the devices that hold an address which the topology file gives to a port forward.
     """
 
     default: Mapping[int, WayOut]
@@ -55,31 +61,34 @@ class ExitWays(NamedTuple):
 
 
 def find_exit_ways(found: Exit) -> ExitWays:
-    named = dict(found.port_addresses)
-    closed = topology_devices() if named else set()
-    further = set[str]()
+    named_addresses = dict(found.port_addresses)
+    excluded_devices = topology_devices() if named_addresses else set()
+    further_devices = set[str]()
     forwards = []
     with RouteLookup() as lookup:
         default = {version: find_default_way(lookup, found, version) for version in INTERNET}
-        for port in found.ports:
-            addresses = default[4].addresses
-            if port in named:
-                devices = lookup.devices_with(named[port]) - closed
-                addresses = frozenset([named[port]] if devices else [])
-                further |= devices
-            forwards.append(HostForward(*port, addresses, port in named))
-    return ExitWays(default, frozenset(further - {"lo"}), tuple(forwards))
+        for protocol, ports in found.ports:
+            address = named_addresses.get((protocol, ports))
+            if address is None:
+                addresses = default[4].addresses
+            else:
+                devices = lookup.devices_with(address) - excluded_devices
+                addresses = frozenset([address] if devices else [])
+                further_devices |= devices
+            forwards.append(HostForward(protocol, ports, addresses, is_named=address is not None))
+    return ExitWays(default, frozenset(further_devices - {"lo"}), tuple(forwards))
 
 
 def find_opened_devices(exits: Iterable[Exit]) -> frozenset[str]:
-    """Return the devices that lead to the IPv4 prefixes which the routers open. This reads all routes."""
+    """Return the devices that lead to the IPv4 prefixes in `Exit.opened`. This reads all routes."""
     opened = [(found, prefix) for found in exits for prefix in found.opened if prefix.version == 4]
     if not opened:
         return frozenset()
     devices = set[str]()
     with RouteLookup() as lookup:
         for found, prefix in opened:
-            devices |= lookup.way(_middle(prefix), Sender(found.transits[0].router, found.device)).devices
+            sender = Sender(found.transits[0].router, found.device)
+            devices |= lookup.way(_middle(prefix), sender).devices
     for route in list_routes([prefix for _, prefix in opened]):
         devices |= route.devices
     # The guard keeps the routers away from the networks behind a host port.
@@ -88,10 +97,12 @@ def find_opened_devices(exits: Iterable[Exit]) -> frozenset[str]:
 
 def describe_closed_forwards(found: Exit) -> Iterator[str]:
     """Yield a phrase for each port forward whose address the host lacks."""
-    named = dict(found.port_addresses)
-    for protocol, ports, addresses, is_named in find_exit_ways(found).forwards if named else ():
+    named_addresses = dict(found.port_addresses)
+    if not named_addresses:
+        return
+    for protocol, ports, addresses, is_named in find_exit_ways(found).forwards:
         if is_named and not addresses:
-            address = named[protocol, ports]
+            address = named_addresses[protocol, ports]
             yield f"{protocol} port {ports} stays closed until a NIC of the host has the address {address}"
 
 
@@ -137,19 +148,32 @@ def describe_misrouting(lookup: RouteLookup, found: Exit, source: Address, desti
     """Return how the host's routing rules cut a connection of a router, or '' if they do not."""
     sender = Sender(source, found.device)
     way = lookup.way(destination, sender)
-    for device in sorted(way.devices) or [""]:
-        server = Sender(destination, device)
-        back = lookup.way(source, server)
-        if found.device not in back.devices:
-            for rule in matching_rules(source, server):
-                if rule.drops or (rule.has_own_table and back.table in (0, rule.table)):
-                    return f"{rule} keeps the replies to {source} from the router"
-            if way.devices:
-                return f"routing does not lead the replies to {source} back to the router"
+    # Without a route to the destination, the replies are still checked, but with no incoming device.
+    reply_devices = sorted(way.devices) or [""]
+    for device in reply_devices:
+        reply_sender = Sender(destination, device)
+        way_back = lookup.way(source, reply_sender)
+        if found.device in way_back.devices:
+            continue
+        rule = _find_rule_against_replies(source, reply_sender, way_back)
+        if rule is not None:
+            return f"{rule} keeps the replies to {source} from the router"
+        if way.devices:
+            return f"routing does not lead the replies to {source} back to the router"
     if way.devices:
         return ""
-    has_own_way = bool(lookup.way(destination).devices)
+    host_has_route = bool(lookup.way(destination).devices)
     for rule in matching_rules(destination, sender):
-        if rule.drops or (rule.has_own_table and has_own_way):
+        if rule.drops or (rule.has_own_table and host_has_route):
             return f"{rule} leaves the packets from {source} without a route"
     return ""
+
+
+def _find_rule_against_replies(source: Address, reply_sender: Sender, way_back: WayOut) -> RoutingRule | None:
+    """Return the first routing rule that drops the replies to `source` or diverts them to its own table."""
+    found_no_route = way_back.table == 0
+    for rule in matching_rules(source, reply_sender):
+        diverts = rule.has_own_table and (found_no_route or way_back.table == rule.table)
+        if rule.drops or diverts:
+            return rule
+    return None

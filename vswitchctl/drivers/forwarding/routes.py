@@ -69,9 +69,35 @@ NDA_DST = 1
 NDA_PROTOCOL = 12
 NTF_PROXY = 0x08
 NUD_PERMANENT = 0x80
+RTNLGRP_IPV4_RULE = 8
+RTNLGRP_IPV6_RULE = 19
+RTNLGRP_IPV4_NETCONF = 24
+RTNLGRP_IPV6_NETCONF = 25
+RTNLGRP_NEXTHOP = 32
 
 FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 _U32: Final = struct.Struct("=I")
+
+
+class _RouteHeader(NamedTuple):
+    """The fields of struct rtmsg, with which each message about a route begins."""
+
+    family: int
+    prefix_length: int = 0
+    source_length: int = 0
+    tos: int = 0
+    table: int = 0
+    protocol: int = 0
+    scope: int = 0
+    kind: int = 0
+    flags: int = 0
+
+    def pack(self) -> bytes:
+        return RTMSG.pack(*self)
+
+
+def _parse_header(route: bytes) -> _RouteHeader:
+    return _RouteHeader._make(RTMSG.unpack_from(route))
 
 
 class Sender(NamedTuple):
@@ -98,7 +124,10 @@ class WayOut(NamedTuple):
 
 
 class ListedRoute(NamedTuple):
-    """A route of any program. It has no devices if it drops the packets or ends the search in its table."""
+    """A route of any program. It has no devices if it drops the packets or ends the search in its table.
+
+    `is_of_address` is true if the kernel created the route, as it does for the subnet of an address.
+    """
 
     to: IPv4Network | IPv6Network
     devices: frozenset[str]
@@ -153,7 +182,7 @@ class RouteLookup:
         if not body:
             return WayOut()
         fields = attributes(body, RTMSG.size)
-        indexes = set(_device_indexes(fields)) if RTMSG.unpack_from(body)[7] == RTN_UNICAST else set()
+        indexes = set(_device_indexes(fields)) if _parse_header(body).kind == RTN_UNICAST else set()
         addresses = set(_preferred_source(body))
         sources = set[Address]()
         for index in indexes:
@@ -180,7 +209,7 @@ class RouteLookup:
         return attribute(RTA_SRC, sender.address.packed) + attribute(RTA_IIF, _U32.pack(index))
 
     def _ask(self, destination: Address, flags: int, selectors: bytes) -> bytes:
-        header = RTMSG.pack(FAMILIES[destination.version], destination.max_prefixlen, *bytes(6), flags)
+        header = _RouteHeader(FAMILIES[destination.version], destination.max_prefixlen, flags=flags).pack()
         body = header + attribute(RTA_DST, destination.packed) + selectors
         try:
             return self._channel.ask(request(rtnl.RTM_GETROUTE, 0, body))
@@ -191,8 +220,13 @@ class RouteLookup:
 
 
 _NO_ROUTE: Final = (
-    *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL),
-    *(errno.EXDEV, errno.ENODEV, errno.EOPNOTSUPP),
+    errno.ENETUNREACH,
+    errno.EHOSTUNREACH,
+    errno.EACCES,
+    errno.EINVAL,
+    errno.EXDEV,
+    errno.ENODEV,
+    errno.EOPNOTSUPP,
 )
 """A route is missing or drops, the reverse path filter drops, a device is gone, or the kernel lacks IPv6."""
 
@@ -237,7 +271,7 @@ def list_routes(prefixes: Prefixes) -> list[ListedRoute]:
 
 def _dump_affordable_routes(family: int) -> list[bytes]:
     with closing(Channel(0)) as channel:
-        everything = dump_request(rtnl.RTM_GETROUTE, RTMSG.pack(family, *bytes(8)))
+        everything = dump_request(rtnl.RTM_GETROUTE, _RouteHeader(family).pack())
         bodies = list(islice(channel.stream(everything, "routes"), MAX_ROUTES + 1))
     if len(bodies) <= MAX_ROUTES:
         return bodies
@@ -251,12 +285,12 @@ def _dump_affordable_routes(family: int) -> list[bytes]:
 
 
 def _protocol_dump(family: int, protocol: int) -> bytes:
-    return dump_request(rtnl.RTM_GETROUTE, RTMSG.pack(family, 0, 0, 0, 0, protocol, 0, 0, 0))
+    return dump_request(rtnl.RTM_GETROUTE, _RouteHeader(family, protocol=protocol).pack())
 
 
 def _overlaps(route: bytes, prefixes: Prefixes) -> bool:
-    length = RTMSG.unpack_from(route)[1]
-    if not length:
+    _family, length, *_ = RTMSG.unpack_from(route)
+    if not length:  # A default route overlaps every prefix.
         return True
     to = ip_network((attributes(route, RTMSG.size)[RTA_DST], length), strict=False)
     return any(to.version == prefix.version and to.overlaps(prefix) for prefix in prefixes)
@@ -266,21 +300,28 @@ class RoutingEvents:
     """Notices each change of the devices, addresses, routes, routing rules and forwarding switches."""
 
     def __init__(self) -> None:
-        # These are the groups for rules, device settings and next hops in enum rtnetlink_groups.
-        further = sum(1 << number - 1 for number in (8, 19, 24, 25, 32))
-        self._channel = Channel(EVENTS | further)
+        groups = (
+            RTNLGRP_IPV4_RULE,
+            RTNLGRP_IPV6_RULE,
+            RTNLGRP_IPV4_NETCONF,
+            RTNLGRP_IPV6_NETCONF,
+            RTNLGRP_NEXTHOP,
+        )
+        group_mask = sum(1 << (group - 1) for group in groups)
+        self._channel = Channel(EVENTS | group_mask)
 
     def have_arrived(self, prefixes: Prefixes) -> bool:
         """Check whether anything has changed since the last call, apart from foreign routes to elsewhere."""
-        kinds = set[int]()
+        has_changed = False
 
         def note(kind: int, body: bytes) -> None:
+            nonlocal has_changed
             is_route = kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE)
-            if not is_route or RTMSG.unpack_from(body)[5] == PROTOCOL or _overlaps(body, prefixes):
-                kinds.add(kind)
+            if not is_route or _parse_header(body).protocol == PROTOCOL or _overlaps(body, prefixes):
+                has_changed = True
 
         has_overflowed = self._channel.drain(note)
-        return has_overflowed or bool(kinds)
+        return has_overflowed or has_changed
 
     def close(self) -> None:
         self._channel.close()
@@ -293,7 +334,8 @@ def _device_indexes(fields: Mapping[int, bytes]) -> Iterator[int]:
     while hops:
         length, _, _, index = NEXT_HOP.unpack_from(hops)
         yield index
-        hops = hops[length + 3 & ~3 :]
+        padded_length = (length + 3) & ~3  # Each hop is padded to a multiple of 4 bytes.
+        hops = hops[padded_length:]
 
 
 def set_routes(wanted: Set[Route]) -> dict[Route, OSError]:
@@ -327,7 +369,9 @@ def _read_routes(channel: Channel, family: int) -> Iterator[Route]:
 def _route_request(kind: int, flags: int, route: Route) -> bytes:
     family = FAMILIES[route.to.version]
     length = route.to.prefixlen
-    body = RTMSG.pack(family, length, 0, 0, RT_TABLE_MAIN, PROTOCOL, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
+    body = _RouteHeader(
+        family, length, table=RT_TABLE_MAIN, protocol=PROTOCOL, scope=RT_SCOPE_UNIVERSE, kind=RTN_UNICAST
+    ).pack()
     body += attribute(RTA_DST, route.to.network_address.packed) + attribute(RTA_GATEWAY, route.via.packed)
     body += attribute(RTA_OIF, _U32.pack(route.ifindex))
     if route.mtu:
@@ -340,16 +384,17 @@ def set_proxies(wanted: Set[tuple[int, Address]]) -> None:
     """Let the host reply to ARP and neighbour discovery for these addresses, each with an ifindex."""
     with closing(Channel(0)) as channel:
         entries = channel.dump_by(dump_request(rtnl.RTM_GETNEIGH, NDMSG.pack(0, 0, 0, NTF_PROXY, 0)))
-        is_ours: dict[tuple[int, Address], bool] = {}
+        protocols: dict[tuple[int, Address], bytes | None] = {}
         for body in entries:
             fields = attributes(body, NDMSG.size)
             _, index, _, _, _ = NDMSG.unpack_from(body)
             address = ip_address(fields[NDA_DST])
-            is_ours[index, address] = fields.get(NDA_PROTOCOL) == bytes([PROTOCOL])
-        stale = [entry for entry, ours in is_ours.items() if ours and entry not in wanted]
+            protocols[index, address] = fields.get(NDA_PROTOCOL)
+        ours = [entry for entry, protocol in protocols.items() if protocol == bytes([PROTOCOL])]
+        stale = [entry for entry in ours if entry not in wanted]
         channel.run([_proxy_request(rtnl.RTM_DELNEIGH, 0, *entry) for entry in stale])
         flags = NLM_F_CREATE | NLM_F_REPLACE
-        additions = [_proxy_request(rtnl.RTM_NEWNEIGH, flags, *entry) for entry in wanted - is_ours.keys()]
+        additions = [_proxy_request(rtnl.RTM_NEWNEIGH, flags, *entry) for entry in wanted - protocols.keys()]
         for error in channel.run(additions):
             if error is not None:
                 raise error

@@ -22,7 +22,7 @@ from vswitchctl.drivers.netlink.parse import attributes
 Prefix = IPv4Network | IPv6Network
 
 PRIORITY: Final = 119
-"""This priority precedes the rules of VPN clients, and leaves room for programs whose rules must be first."""
+"""The priority of vswitchctl's rules. It precedes those of VPN clients, but leaves room for earlier rules."""
 
 FRA_DST = 1
 FRA_SRC = 2

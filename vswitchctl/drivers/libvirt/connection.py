@@ -90,6 +90,7 @@ class Connection:
 
     - The attribute `cache` holds the last known state of libvirt.
     - The attribute `paused` has the monotonic time and the downtime (ms) of each domain's last migration.
+      Each record is stored under both the name and the UUID of the domain.
     - The attribute `left` has the UUIDs of the domains that are paused to migrate away, or have done so.
     """
 
@@ -107,9 +108,9 @@ class Connection:
         self._wake = threading.Condition()
         self._dirty: set[str] = set()  # These domains must be read again.
         self._listed: dict[str, Listed] = {}
-        self._leaving: set[str] = set()  # Their pause for a migration is not yet in the cache.
+        self._leaving: set[str] = set()  # These domains have paused to migrate, but the cache lags behind.
         self._asked: set[str] = set()  # `ask_incoming` was called for these starting domains.
-        self._coming: set[str] = set()  # The check has found that these domains are migrating here.
+        self._coming: set[str] = set()  # `ask_incoming` has found these domains to be migrating here.
         self._check_queue = deque[str]()
         self._is_checking = False
         self._all_dirty = True
@@ -123,7 +124,7 @@ class Connection:
         self._unsubscribers: list[Callable[[], object]] = []
         self._refreshes_requested = 0
         self._refreshes_completed = 0
-        self._answered = False
+        self._answered = False  # The reader pool has a result to collect.
         self._failing = frozenset[str]()  # The last read of these domains has failed.
         self._thread = threading.Thread(target=self._follow, name=f"libvirt {uri}", daemon=True)
         self._thread.start()
@@ -227,9 +228,9 @@ class Connection:
         gross_downtime_ms = stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
         downtime_ms = stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, gross_downtime_ms)
         if downtime_ms is not None:
-            self.paused |= dict.fromkeys(
-                (domain.name(), domain.UUIDString()), (time.monotonic(), downtime_ms)
-            )
+            keys = domain.name(), domain.UUIDString()
+            record = time.monotonic(), downtime_ms
+            self.paused |= dict.fromkeys(keys, record)
 
     def _life_event(self, _connection: Any, domain: Any, event: int, detail: int, _: Any) -> None:
         """Schedule a cache update for a domain after a libvirt lifecycle event.
@@ -298,6 +299,7 @@ class Connection:
                     max(self._reconnect_delay * 2, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL
                 )
             elif not self._wake.wait_for(self._has_work, retry_interval):
+                # The wait has timed out, so repeat the reads that failed.
                 self._dirty |= self._failing
                 self._all_dirty = lacks_networks
             return not self._closing
@@ -324,7 +326,7 @@ class Connection:
         with self._wake:
             read_all = self._all_dirty
             dirty = self._dirty
-            starting = self._must_find_started
+            must_find_started = self._must_find_started
             leaving = self._leaving
             refresh_number = self._refreshes_requested
             self._all_dirty = False
@@ -332,32 +334,32 @@ class Connection:
             self._must_find_started = False
             self._leaving = set()
             self._answered = False
-        state = self._mark_paused(leaving)
-        has_left = state is not self.cache
-        if has_left:
-            self.cache = state
-            self._on_leaving()
+        has_left = self._announce_leaving(leaving)
         if read_all:
-            self._listed = list_domains(self._connection)
-            names = {uuid: listed.handle.name() for uuid, listed in self._listed.items()}
-            try:
-                state = self._read(names, existing=names)
-            finally:
-                # Drop the handles, because they cache the domains' names and keep the connection open.
-                self._listed = {}
-            self._publish(replace(state, networks=self._read_networks()), is_new=has_left)
-            with self._wake:
-                # Forget deleted domains, in case a deletion event was missed during a lost connection.
-                self._asked.intersection_update(names)
-                self._coming.intersection_update(names)
+            self._reload_all(force_notify=has_left)
         else:
-            if starting:
+            if must_find_started:
                 dirty = dirty | self._find_started_domains()
-            self._publish(self._read(dirty, existing=None), is_new=has_left)
+            self._publish(self._read(dirty, all_names=None), force_notify=has_left)
         with self._wake:
             self._refreshes_completed = refresh_number
             self._wake.notify_all()
         self._reconnect_delay = 0.0
+
+    def _reload_all(self, *, force_notify: bool) -> None:
+        """Read all domains and networks, and publish the result."""
+        self._listed = list_domains(self._connection)
+        names = {uuid: listed.handle.name() for uuid, listed in self._listed.items()}
+        try:
+            state = self._read(names, all_names=names)
+        finally:
+            # Drop the handles, because they cache the domains' names and keep the connection open.
+            self._listed = {}
+        self._publish(replace(state, networks=self._read_networks()), force_notify=force_notify)
+        with self._wake:
+            # Forget deleted domains, in case a deletion event was missed during a lost connection.
+            self._asked.intersection_update(names)
+            self._coming.intersection_update(names)
 
     def _connect(self) -> None:
         connection = libvirt.openReadOnly(self.uri)
@@ -418,47 +420,55 @@ class Connection:
         with self._wake:
             self._loss_reason = ""
 
-    def _publish(self, state: LibvirtState, *, is_new: bool = False) -> None:
+    def _publish(self, state: LibvirtState, *, force_notify: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.
 
-        With `is_new=True`, always call `on_change`.
+        With `force_notify=True`, always call `on_change`.
         """
-        if is_new or state != self.cache:
+        if force_notify or state != self.cache:
             self.cache = state
             self._on_change()
 
-    def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
-        """Return a copy of the cache, with the given running domains marked as paused for migration."""
+    def _announce_leaving(self, leaving: Collection[str]) -> bool:
+        """Mark the given running domains as paused for migration in the cache, and call `on_leaving`.
+
+        Return whether there was any such domain.
+        """
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
             for uuid, domain in self.cache.domains.items()
             if uuid in leaving and domain.runs
         }
         if not paused_domains:
-            return self.cache
-        return replace(self.cache, domains={**self.cache.domains, **paused_domains})
+            return False
+        self.cache = replace(self.cache, domains={**self.cache.domains, **paused_domains})
+        self._on_leaving()
+        return True
 
-    def _read(self, uuids: Collection[str], existing: Mapping[str, str] | None) -> LibvirtState:
+    def _read(self, uuids: Collection[str], all_names: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        The optional argument `existing` has the names of all domains by UUID, so that deleted domains can be
-        removed from the cache.
+        For a full reload, `all_names` has the names of all domains by UUID, and any other domain is removed
+        from the cache. For a partial reload, it is None.
         """
         cached = self.cache.domains
-        if existing is None:
+        if all_names is None:
             domains = dict(cached)
         else:
-            domains = {uuid: cached[uuid] for uuid in existing if uuid in cached}
+            domains = {uuid: cached[uuid] for uuid in all_names if uuid in cached}
         if self._readers is None:
             return self.cache
         results, pending = self._readers.read(uuids)
-        for uuid, name in (existing or {}).items():
+        for uuid, name in (all_names or {}).items():
             if uuid in pending and uuid not in domains:
                 domains[uuid] = placeholder_domain(self.uri, uuid, name)
         for uuid, domain in results.items():
             if domain is None:
                 domains.pop(uuid, None)
-            elif uuid not in pending or not has_resumed(domains.get(uuid), domain):
+                continue
+            # While a newer read is pending, a result that says "running" may date from before the pause.
+            may_be_stale = uuid in pending and has_resumed(domains.get(uuid), domain)
+            if not may_be_stale:
                 domains[uuid] = domain
         self._failing = frozenset(uuid for uuid, domain in domains.items() if domain.unread) - pending
         return LibvirtState(domains, self.cache.networks)

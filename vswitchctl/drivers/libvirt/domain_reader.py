@@ -74,7 +74,7 @@ def is_incoming(domain: Any) -> bool:
 
 
 class Listed(NamedTuple):
-    """What the list of all domains says about one of them, which saves `read_domain` two requests."""
+    """A domain's handle and autostart flag from `list_domains`. They save `read_domain` two requests."""
 
     handle: Any
     autostart: bool
@@ -134,9 +134,10 @@ def _build_domain(
     domain: Any, uri: str, former: Domain | None, listed: Listed | None, *, is_migrating_here: bool
 ) -> Domain:
     state, reason = domain.state()
-    # libvirt reports the same state whether a domain is booting or is beginning to migrate here.
-    starting = (state, reason) == _STARTING
-    is_arriving = starting and is_migrating_here
+    # libvirt reports the same state for a domain that boots and for one that begins to migrate here.
+    has_starting_state = (state, reason) == _STARTING
+    is_arriving = has_starting_state and is_migrating_here
+    is_booting = has_starting_state and not is_migrating_here
     is_active = state != libvirt.VIR_DOMAIN_SHUTOFF and (state in _ACTIVE or bool(domain.isActive()))
     parts = xml.interfaces(domain.XMLDesc(0))
     return Domain(
@@ -148,7 +149,7 @@ def _build_domain(
         interfaces=parts.found,
         problem=parts.problem,
         agent=parts.agent,
-        starting=starting and not is_migrating_here,
+        starting=is_booting,
         migration="in" if is_arriving else _migration_direction(domain, state, reason, former),
         autostart=listed.autostart if listed else bool(domain.autostart()),
     )

@@ -75,7 +75,8 @@ class LibvirtDriver:
         if uris:
             events.ensure_running()
         self._lock = threading.Lock()
-        self._cache: tuple[tuple[LibvirtState, ...], ObservedDomains] = ((), ObservedDomains())
+        self._observed = ObservedDomains()
+        self._assembled_from: tuple[LibvirtState, ...] = ()
         notify = on_change or (lambda: None)
         self._connections = [Connection(uri, notify, on_leaving) for uri in dict.fromkeys(uris)]
         self.liveness = LivenessCheck(self._connections)
@@ -87,15 +88,15 @@ class LibvirtDriver:
         """
         states = tuple(connection.cache for connection in self._connections)
         with self._lock:
-            cached_states, _ = self._cache
+            cached_states = self._assembled_from
             # Comparing with `is` is enough, because each change in libvirt creates a new LibvirtState object.
             is_current = len(states) == len(cached_states) and all(
                 state is cached for state, cached in zip(states, cached_states, strict=True)
             )
             if not is_current:
-                self._cache = (states, self._assemble(states))
-            _, observed = self._cache
-            return observed
+                self._observed = self._assemble(states)
+                self._assembled_from = states
+            return self._observed
 
     def _assemble(self, states: Sequence[LibvirtState]) -> ObservedDomains:
         uris = [connection.uri for connection in self._connections]
@@ -135,7 +136,8 @@ class LibvirtDriver:
         deadline = time.monotonic() + timeout
         for connection in self._connections:
             own_uuids = None if uuids is None else uuids & connection.cache.domains.keys()
-            if own_uuids is None or own_uuids:
+            is_affected = own_uuids is None or len(own_uuids) > 0
+            if is_affected:
                 connection.refresh(max(0.0, deadline - time.monotonic()), own_uuids)
 
     # The following methods call libvirt in the caller's thread, and may block while libvirtd hangs.

@@ -156,7 +156,7 @@ def _nvram_path(nvram: ET.Element | None) -> str:
     if nvram is None:
         return ""
     source = nvram.find("source")
-    source_path = None if source is None else source.get("file") or source.get("dev")
+    source_path = None if source is None else (source.get("file") or source.get("dev"))
     return source_path or (nvram.text or "").strip()
 
 
@@ -184,7 +184,8 @@ def _disks(root: ET.Element, pools: Pools) -> Iterator[LocalItem]:
     """
     for disk in root.findall("./devices/disk"):
         target = disk.find("target")
-        name = f"{disk.get('device', 'disk')} {target.get('dev', '?') if target is not None else '?'}"
+        target_name = "?" if target is None else target.get("dev", "?")
+        name = f"{disk.get('device', 'disk')} {target_name}"
         for source in (*disk.findall("./source"), *disk.findall(".//backingStore/source")):
             if source.get("startupPolicy") != "optional":
                 yield from (

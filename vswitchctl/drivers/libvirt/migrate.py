@@ -68,6 +68,7 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
         if running and request.copy_disks:
             copies = plan_disk_copies(domain, destination, overwrite=request.overwrite_disks)
         disks = [copy.target for copy in copies]
+        # The loop below keeps the latest report in `progress`, which tells the cleanup how the job ended.
         progress = MigrationProgress(phase="starting", warning=warning)
         try:
             if warning:

@@ -67,10 +67,11 @@ class MigrationJob:
                 yield self._progress
                 thread.join(PROGRESS_SECONDS)
         finally:
+            # Abort the migration if the caller has closed the generator or an error has ended the loop.
             if thread.is_alive() and not self._is_stuck():
                 abort(self._domain)
                 thread.join()
-        if thread.is_alive():
+        if thread.is_alive():  # Only a stuck migration gets here with its thread still running.
             raise Unreachable(
                 f"the migration did not begin within its time limit, because libvirt at {self._uri} does not "
                 "reply",
@@ -101,7 +102,7 @@ class MigrationJob:
         self._progress = self._progress.model_copy(update=values | {"seconds": seconds})
 
     def _poll(self) -> None:
-        self._update()
+        self._update()  # This advances the elapsed time even if libvirt has no statistics.
         try:
             stats = self._domain.jobStats()
             # Switch to post-copy after the VM's memory has been copied once, so that few pages are missing.

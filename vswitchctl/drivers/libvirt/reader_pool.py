@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
+from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
 from vswitchctl.runtime.time_scale import scaled
@@ -34,6 +35,15 @@ The limit keeps one thread free for responsive domains, even if several QEMU pro
 """
 
 
+@dataclass(frozen=True, slots=True)
+class _Job(Generic[T]):
+    """One read. `is_known_slow` is true if the previous read of the same key was slow."""
+
+    key: str
+    future: Future[T]
+    is_known_slow: bool
+
+
 class ReaderPool(Generic[T]):
     """A thread pool that reads libvirt objects, such as domains, in parallel.
 
@@ -49,10 +59,10 @@ class ReaderPool(Generic[T]):
         self._call = call
         self._on_answer = on_answer
         self._changed = threading.Condition()
-        self._waiting = deque[tuple[str, Future[T]]]()
-        self._waiting_slow = deque[tuple[str, Future[T]]]()
-        self._slow = set[str]()
-        self._slow_calls = 0
+        self._waiting = deque[_Job[T]]()
+        self._waiting_slow = deque[_Job[T]]()
+        self._slow_keys = set[str]()
+        self._running_slow_jobs = 0
         self._answered_at = 0.0
         self._closing = False
         self._under_way: dict[str, Future[T]] = {}
@@ -67,6 +77,7 @@ class ReaderPool(Generic[T]):
         the missing results. Exceptions from worker threads are raised in the caller's thread.
         """
         started_at = time.monotonic()
+        # A read that is already under way may return outdated data, so it is repeated when it ends.
         self._must_read_again.update(key for key in keys if key in self._under_way)
         pending = {self._begin(key) for key in keys if key not in self._under_way}
         while pending:
@@ -80,8 +91,9 @@ class ReaderPool(Generic[T]):
     def _begin(self, key: str) -> Future[T]:
         self._under_way[key] = future = Future[T]()
         with self._changed:
-            queue = self._waiting_slow if key in self._slow else self._waiting
-            queue.append((key, future))
+            job = _Job(key, future, is_known_slow=key in self._slow_keys)
+            queue = self._waiting_slow if job.is_known_slow else self._waiting
+            queue.append(job)
             self._changed.notify()
         return future
 
@@ -96,46 +108,42 @@ class ReaderPool(Generic[T]):
 
     def _run(self) -> None:
         while (job := self._next()) is not None:
-            (key, future), slow = job
             started_at = time.monotonic()
             try:
-                result = self._call(key)
+                result = self._call(job.key)
             except Exception as error:  # noqa: BLE001 - `read` raises the error in the calling thread.
-                self._record_reply(key, slow, started_at)
-                future.set_exception(error)
+                self._record_reply(job, started_at)
+                job.future.set_exception(error)
             else:
-                self._record_reply(key, slow, started_at)
-                future.set_result(result)
+                self._record_reply(job, started_at)
+                job.future.set_result(result)
             self._on_answer()
 
-    def _record_reply(self, key: str, slow: bool, started_at: float) -> None:
+    def _record_reply(self, job: _Job[T], started_at: float) -> None:
         """Record whether libvirt was slow to reply about a domain.
 
         The record decides whether the domain's next query goes to the normal queue or the slow queue. Call
         this method before delivering the reply, because the next query may follow immediately.
         """
         with self._changed:
-            if slow:
-                self._slow_calls -= 1
+            if job.is_known_slow:
+                self._running_slow_jobs -= 1
             self._answered_at = time.monotonic()
             if time.monotonic() - started_at > ANSWER_TIMEOUT:
-                self._slow.add(key)
+                self._slow_keys.add(job.key)
             else:
-                self._slow.discard(key)
+                self._slow_keys.discard(job.key)
             self._changed.notify()
 
-    def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:
-        """Wait for the next job. Return the job and whether it came from the queue for slow domains.
-
-        Return None if the thread pool is closing.
-        """
+    def _next(self) -> _Job[T] | None:
+        """Wait for the next job. Return None if the thread pool is closing."""
         with self._changed:
             while not self._closing:
                 if self._waiting:
-                    return self._waiting.popleft(), False
-                if self._waiting_slow and self._slow_calls < MAX_SLOW_READERS:
-                    self._slow_calls += 1
-                    return self._waiting_slow.popleft(), True
+                    return self._waiting.popleft()
+                if self._waiting_slow and self._running_slow_jobs < MAX_SLOW_READERS:
+                    self._running_slow_jobs += 1
+                    return self._waiting_slow.popleft()
                 self._changed.wait()
         return None
 

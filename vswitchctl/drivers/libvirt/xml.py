@@ -146,6 +146,7 @@ def _parse_interface(node: ET.Element, mac: str) -> DomainInterface:
         type=_effective_type(kind, source, node),
         device=_get(node.find("target"), "dev"),
         model=model,
+        # The attribute is often named after the type, as in <source network='default'/>.
         source=_get(source, kind) or _get(source, "bridge") or _get(source, "dev"),
         bridge=_get(source, "bridge"),
         portgroup=_get(source, "portgroup"),
@@ -174,7 +175,9 @@ def _parse_vlans(node: ET.Element | None) -> Iterator[PortVlan]:
         vid = _parse_number(_get(tag, "id"))
         native = _get(tag, "nativeMode")
         if 0 < vid < 4095:
-            yield PortVlan(vid, pvid=not trunk or bool(native), untagged=not trunk or native == "untagged")
+            is_pvid = not trunk or bool(native)
+            is_untagged = not trunk or native == "untagged"
+            yield PortVlan(vid, pvid=is_pvid, untagged=is_untagged)
 
 
 def _effective_type(kind: str, source: ET.Element | None, node: ET.Element) -> str:
