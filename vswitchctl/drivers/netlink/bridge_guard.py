@@ -47,7 +47,7 @@ def create_guard_table() -> bool:
     if is_guarded():
         return False
     _commit(
-        *_delete_table(),
+        *_table_deletion_requests(),
         _table_request(nft.NFT_MSG_NEWTABLE),
         _add_chain("from", NF_BR_PRE_ROUTING),
         _add_chain("to", NF_BR_POST_ROUTING),
@@ -59,7 +59,7 @@ def create_guard_table() -> bool:
 
 def unguard() -> None:
     """Delete the nftables table if it exists. Raises OSError."""
-    _commit(*_delete_table())
+    _commit(*_table_deletion_requests())
 
 
 def is_guarded() -> bool:
@@ -67,7 +67,7 @@ def is_guarded() -> bool:
     return nftables.has_table(nftables.NFPROTO_BRIDGE, TABLE)
 
 
-def _delete_table() -> list[bytes]:
+def _table_deletion_requests() -> list[bytes]:
     """Return the requests that delete the nftables table, whether or not the table exists.
 
     The first request creates the table, because deleting a missing table is an error.
@@ -114,12 +114,14 @@ def _request(message_class: type[nfgen_msg], kind: int, **attributes: Any) -> by
     return nftables.request(message_class, nftables.NFPROTO_BRIDGE, kind, _CHANGE_FLAGS, **attributes)
 
 
+def _batch_marker(kind: int) -> bytes:
+    return encode_request(nfgen_msg, kind, fields={"res_id": NFNL_SUBSYS_NFTABLES}, attributes={}, flags=0)
+
+
 def _commit(*requests: bytes) -> None:
     """Send the requests as one transaction, so that either all or none of them take effect."""
-    begin, end = (
-        encode_request(nfgen_msg, kind, {"res_id": NFNL_SUBSYS_NFTABLES}, {}, flags=0)
-        for kind in (NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END)
-    )
+    begin = _batch_marker(NFNL_MSG_BATCH_BEGIN)
+    end = _batch_marker(NFNL_MSG_BATCH_END)
     error = nftables.send(b"".join((begin, *requests, end)))
     if error:
         raise OSError(

@@ -45,6 +45,7 @@ REPLY_TIMEOUT = scaled(10.0)
 """A request fails if the kernel does not reply within this many seconds."""
 
 DEVICE_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
+# The root namespace subscribes to ROOT_EVENTS, and every other namespace to EVENTS.
 ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
 EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 
@@ -78,7 +79,7 @@ class Channel:
     """
 
     nsid: int | None = None
-    identity: tuple[int, int] = (0, 0)
+    identity: tuple[int, int] = (0, 0)  # The driver sets this for a named namespace.
 
     def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
         self.events = _open_socket(groups, protocol)
@@ -181,9 +182,14 @@ class Channel:
 
         An interrupted dump may omit or repeat entries.
         """
-        replies = list(self._dump_replies(request, "network devices"))
-        bodies = [body for kind, _, body in replies if kind != NLMSG_DONE]
-        return bodies, any(flags & NLM_F_DUMP_INTR for _, flags, _ in replies)
+        bodies = []
+        interrupted = False
+        for kind, flags, body in self._dump_replies(request, "network devices"):
+            if kind != NLMSG_DONE:
+                bodies.append(body)
+            if flags & NLM_F_DUMP_INTR:
+                interrupted = True
+        return bodies, interrupted
 
     def stream(self, request: bytes, subject: str) -> Iterator[bytes]:
         """Yield the bodies of a large dump as they arrive, even if it is interrupted. Raises ApplyError.

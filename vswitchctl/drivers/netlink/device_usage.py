@@ -40,6 +40,8 @@ The addresses are reserved (RFC 1112 section 4 and RFC 9637), so no more specifi
 UPPER_DEVICE_KINDS: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
 """Devices of these kinds are stacked on a parent device, and report the parent's index as IFLA_LINK."""
 
+_NO_DEVICE: Final = 0  # No device has this ifindex.
+
 _VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
 
 
@@ -62,7 +64,8 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
         index for address in DEFAULT_ROUTE_PROBES for index in _output_devices(channel, address)
     }
     uses = {}
-    for index, name in sorted((index, name) for name, index in indexes.items() if index in links):
+    existing = [(index, name) for name, index in indexes.items() if index in links]
+    for index, name in sorted(existing):
         link = links[index]
         master = links.get(link.master)
         uppers = [
@@ -82,7 +85,7 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
 
 
 def _find_index(channel: Channel, name: str) -> int:
-    """Return the index of the device with this name or alternative name, or 0 if no device has the name."""
+    """Return the index of the device with this name or alternative name, or else `_NO_DEVICE`."""
     encoded = os.fsencode(name)
     attribute = "IFLA_IFNAME" if len(encoded) <= IFNAME_MAX else "IFLA_ALT_IFNAME"
     try:
@@ -91,7 +94,7 @@ def _find_index(channel: Channel, name: str) -> int:
         ).index
     except OSError as error:
         if error.errno in (errno.ENODEV, errno.ERANGE, errno.EINVAL):  # No device has this name.
-            return 0
+            return _NO_DEVICE
         raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}") from error
 
 

@@ -8,7 +8,6 @@ import os
 import threading
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 
@@ -71,6 +70,9 @@ The delay gives a running `ip netns del` time to finish.
 
 BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon will retry the change"
 
+_NamedNamespaces = dict[str, tuple[int, int] | None]
+"""The inode number and ctime of each namespace in /run/netns, or None for a file without a namespace."""
+
 
 class NetlinkDriver:
     """Reads and changes the host's network devices and named network namespaces through netlink.
@@ -97,7 +99,7 @@ class NetlinkDriver:
         # The namespaces that must be read again. DIRECTORY asks for a new scan of /run/netns.
         self._dirty: set[str] = {ROOT, DIRECTORY}
         # True if the root namespace must be read again for a change that needs no `on_change` call.
-        self._outdated = False
+        self._root_changed_quietly = False
         # The ifindexes of the devices in the root namespace that must be read again.
         self._dirty_links: set[int] = set()
         self._assembler = Assembler()
@@ -108,6 +110,7 @@ class NetlinkDriver:
         kernel.prepare_netns_dir()
         self._directory = kernel.Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        # Each `Mounts` reports a change only once, so the event thread and the readers need one each.
         self._mounts = Mounts()
         self._mounts_for_readers = Mounts()
         self._watch.add(self._directory, DIRECTORY)
@@ -148,11 +151,12 @@ class NetlinkDriver:
             if self._must_notify:
                 # The kernel has reported changes, so wake the thread that calls the `on_change` callback.
                 self._wake()
-            if self._dirty or self._dirty_links or self._outdated or self._observed is None:
+            if self._dirty or self._dirty_links or self._root_changed_quietly or self._observed is None:
                 self._refresh()
                 observed = self._assembler.assemble(self._host.contents, self._host.names)
                 observed = replace(observed, foreign_namespaces=self._foreign_namespaces())
-                self._observed = self._observed if observed == self._observed else observed
+                if self._observed is None or observed != self._observed:
+                    self._observed = observed
             return self._observed
 
     def apply(
@@ -233,12 +237,13 @@ class NetlinkDriver:
             self.read()
             bodies = self._host.channels[ROOT].dump(rtnl.RTM_GETQDISC)
             links = self._host.contents[ROOT].by_index
-            filtered_links = (
-                links.get(index) for index in map(parse_ingress_index, bodies) if index is not None
-            )
-            return frozenset(
-                link.name for link in filtered_links if link and not self._filters.has_only_ours(link.index)
-            )
+            names = set[str]()
+            for body in bodies:
+                index = parse_ingress_index(body)
+                link = None if index is None else links.get(index)
+                if link is not None and not self._filters.has_only_ours(link.index):
+                    names.add(link.name)
+            return frozenset(names)
 
     def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
         """Read the addresses, default route, master and upper devices of each named device.
@@ -314,7 +319,7 @@ class NetlinkDriver:
 
     def _drain(self, name: str) -> None:
         contents = self._host.contents.get(name)
-        links: set[int] = set()
+        changed_links: set[int] = set()
 
         def handle_event(kind: int, body: bytes) -> None:
             if name == ROOT:
@@ -322,10 +327,10 @@ class NetlinkDriver:
             if name in self._dirty or kind in FILTER_EVENTS:
                 return
             if contents is not None and not is_relevant_event(contents, kind, body):
-                self._outdated = self._outdated or (name == ROOT and outdates_cache(contents, kind, body))
-                return
-            if name == ROOT and kind in LINK_EVENTS:
-                links.add(_link_index(body))
+                if name == ROOT and not self._root_changed_quietly:
+                    self._root_changed_quietly = outdates_cache(contents, kind, body)
+            elif name == ROOT and kind in LINK_EVENTS:
+                changed_links.add(_link_index(body))
             else:
                 self._mark_dirty(name)
 
@@ -333,8 +338,10 @@ class NetlinkDriver:
         if has_lost_events:
             self._mark_dirty(name)
             self._filters.forget_all()
-        self._must_notify = self._must_notify or not links <= self._dirty_links
-        self._dirty_links |= links
+        newly_dirty_links = changed_links - self._dirty_links
+        if newly_dirty_links:
+            self._must_notify = True
+            self._dirty_links |= newly_dirty_links
 
     def _forget_changed_filters(self, kind: int, body: bytes) -> None:
         if kind in FILTER_EVENTS:
@@ -345,7 +352,8 @@ class NetlinkDriver:
             self._filters.forget(_link_index(body))
 
     def _mark_dirty(self, name: str) -> None:
-        self._must_notify = self._must_notify or name not in self._dirty
+        if name not in self._dirty:
+            self._must_notify = True
         self._dirty.add(name)
 
     def _invalidate_changed(self, changes: Sequence[Change], namespaces: set[str]) -> None:
@@ -353,10 +361,15 @@ class NetlinkDriver:
 
         If only the devices of VMs were modified, invalidate only those devices.
         """
-        names = [_vm_devices(change) for change in changes]
-        if all(names):
-            with suppress(OSError):  # A device has been deleted, or could not be created.
-                self._dirty_links |= {self._host.channels[ROOT].index(name) for name in chain(*names)}
+        devices_per_change = [_vm_devices(change) for change in changes]
+        only_vm_devices_changed = all(devices_per_change)
+        if only_vm_devices_changed:
+            try:
+                indexes = {self._host.channels[ROOT].index(name) for name in chain(*devices_per_change)}
+            except OSError:
+                pass  # A device has been deleted or could not be created, so invalidate the namespaces.
+            else:
+                self._dirty_links |= indexes
                 return
         self._dirty |= namespaces | {DIRECTORY}
 
@@ -437,16 +450,18 @@ class NetlinkDriver:
         self._host.contents.pop(name, None)
 
     def _refresh(self) -> None:
-        dirty = self._dirty | ({ROOT} if self._outdated else set())
+        dirty = self._dirty | ({ROOT} if self._root_changed_quietly else set())
         self._dirty = set()
-        self._outdated = False
+        self._root_changed_quietly = False
         links = self._dirty_links
         self._dirty_links = set()
         try:
             if DIRECTORY in dirty:
                 dirty |= self._find_namespaces()
-            if links and ROOT not in dirty and not self._read_links(links):
-                dirty.add(ROOT)
+            if links and ROOT not in dirty:
+                refreshed = self._read_links(links)
+                if not refreshed:
+                    dirty.add(ROOT)
             # Sorting puts the root namespace first, against which external namespaces are checked.
             for name in sorted(dirty & self._host.channels.keys()):
                 self._read(name)
@@ -467,11 +482,15 @@ class NetlinkDriver:
     def _read(self, name: str) -> None:
         channel = self._host.channels[name]
         contents = read_contents(channel, name)
-        if name == ROOT or (contents.owner is not None and not self._is_second_name(name, contents.owner)):
+        is_ours = name == ROOT or (
+            contents.owner is not None and not self._is_second_name(name, contents.owner)
+        )
+        if is_ours:
             self._host.contents[name] = contents
             return
         contents = as_external(name, contents, self._host.contents[ROOT])
         if contents.external is not None:
+            # A node uses this namespace, so it stays open. It has no owner, as it is another program's.
             self._host.contents[name] = contents
             self._host.names[name] = None
         else:
@@ -494,6 +513,20 @@ class NetlinkDriver:
         Netlink sockets are opened for new namespaces and closed for deleted namespaces.
         """
         named = kernel.named_namespaces()
+        self._forget_vanished_namespaces(named)
+        self._record_refused_namespaces(named)
+        self._record_other_names(named)
+        new = {
+            name: identity
+            for name, identity in named.items()
+            if identity is not None and name not in self._host.channels and name not in self._foreign
+        }
+        if new:
+            run_in_thread(lambda: self._open(new))
+        return set(new)
+
+    def _forget_vanished_namespaces(self, named: _NamedNamespaces) -> None:
+        """Forget each namespace whose name has been deleted or now refers to another namespace."""
         channels = self._host.channels
         for name in channels.keys() - {ROOT}:
             if named.get(name) != channels[name].identity:
@@ -501,6 +534,9 @@ class NetlinkDriver:
         self._foreign = {
             name: identity for name, identity in self._foreign.items() if named.get(name) == identity
         }
+
+    def _record_refused_namespaces(self, named: _NamedNamespaces) -> None:
+        """Refuse the names that are symbolic links or that refer to the daemon's own namespace."""
         self._refusal_reasons = {name: LINKED_NAMESPACE.format(name) for name in kernel.linked_namespaces()}
         for name, identity in named.items():
             if identity is None:
@@ -509,6 +545,9 @@ class NetlinkDriver:
             if inode == self._host.inode:
                 self._refusal_reasons[name] = OWN_NAMESPACE.format(name)
                 self._foreign[name] = identity
+
+    def _record_other_names(self, named: _NamedNamespaces) -> None:
+        """Record the names of other programs without an owner, and the leftovers of a crash with theirs."""
         external = [name for name, contents in self._host.contents.items() if contents.external is not None]
         self._host.names.clear()
         self._host.names.update(dict.fromkeys((*self._foreign, *self._refusal_reasons, *external)))
@@ -517,14 +556,6 @@ class NetlinkDriver:
             owner = self._host.marked(name)
             if owner is not None:
                 self._host.names[name] = owner
-        new = {
-            name: identity
-            for name, identity in named.items()
-            if identity is not None and name not in channels and name not in self._foreign
-        }
-        if new:
-            run_in_thread(lambda: self._open(new))
-        return set(new)
 
     def _open(self, new: dict[str, tuple[int, int]]) -> None:
         """Open netlink sockets in each newly discovered network namespace.
@@ -565,7 +596,8 @@ class NetlinkDriver:
 
 def _link_index(body: bytes) -> int:
     """Return the ifindex of the device that a link event describes."""
-    return parse_link_header(body)[1]
+    _family, index = parse_link_header(body)
+    return index
 
 
 def _vm_devices(change: Change) -> tuple[str, ...]:

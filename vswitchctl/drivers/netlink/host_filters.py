@@ -78,21 +78,22 @@ class HostFilters:
         ApplyError.
         """
         present = {index: self._filters(index).ours for index in filters}
-        self._set(
-            {
-                index: kind
-                for index, kind in filters.items()
-                if present[index] != kind and not hides_all(present[index])
-            }
-        )
+        to_set = {
+            index: kind
+            for index, kind in filters.items()
+            if present[index] != kind and not hides_all(present[index])
+        }
+        self._set(to_set)
 
     def end_redirects(self, indexes: Iterable[int]) -> None:
         """Drop the frames that these devices exchange with other devices by redirects, in both directions."""
         for index in indexes:
             redirect = self._filters(index).ours
             if isinstance(redirect, Redirect):
-                ends = filter(None, (index, redirect.ifindex))  # A deleted target has the ifindex 0.
-                self._set(dict.fromkeys(ends, HostFilter.ALL))
+                drop_filters = {index: HostFilter.ALL}
+                if redirect.ifindex != 0:  # A deleted target has the ifindex 0.
+                    drop_filters[redirect.ifindex] = HostFilter.ALL
+                self._set(drop_filters)
 
     def add_missing_qdiscs(self, root: Contents) -> None:
         """Add a clsact qdisc to each of vswitchctl's devices that lacks its tc filter.
@@ -103,12 +104,13 @@ class HostFilters:
         Redirects are added at once, because they must take over before the first reconcile pass deletes the
         Linux bridges of the checksum detours that release 0.8.0 has built.
         """
-        for link, _, kind in self._needs(root, ForeignDevices(), self._filters):
-            ours = self._filters(link.index).ours
-            if isinstance(kind, Redirect) and ours != kind:
-                self._set({link.index: kind})
-            elif kind is not None and ours is None:
-                self._run({link.index: ingress_filter.add_qdisc(link.index)})
+        for need in self._needs(root, ForeignDevices(), self._filters):
+            index = need.link.index
+            ours = self._filters(index).ours
+            if isinstance(need.kind, Redirect) and ours != need.kind:
+                self._set({index: need.kind})
+            elif need.kind is not None and ours is None:
+                self._run({index: ingress_filter.add_qdisc(index)})
 
     def drop_ingress_qdisc(self, index: int) -> None:
         """Delete a device's `ingress` qdisc, so that a `clsact` qdisc can replace it.
@@ -143,25 +145,24 @@ class HostFilters:
         if not wrong:
             self._last_verified = root, foreign
             return Repair()
-        lacking = {need.link.index for need in wrong if self._filters(need.link.index).ours is None}
+        had_no_filter = {need.link.index for need in wrong if self._filters(need.link.index).ours is None}
         errors = self._set({need.link.index: need.kind for need in wrong if need.kind is not None})
         errors |= self._delete(need.link.index for need in wrong if need.kind is None)
         take_events()
-        return self._verify_repair(wrong, lacking, errors)
+        return self._verify_repair(wrong, had_no_filter, errors)
 
     def report(self, root: Contents, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
         """Report whether each device that receives tenant traffic has the correct tc filter.
 
         The filters are read from the kernel, not from the cache.
         """
-        filters_of = cache(partial(read_filters, self._channel))
-        return tuple(
-            DeviceProtection(
-                need.owner, need.link.name, *_diagnose_filters(need, filters_of(need.link.index))
-            )
-            for need in self._needs(root, foreign, filters_of)
-            if need.owner is not None
-        )
+        filters_of = cache(partial(read_filters, self._channel))  # Each device is read at most once.
+        protections = list[DeviceProtection]()
+        for need in self._needs(root, foreign, filters_of):
+            if need.owner is not None:
+                problem, exposed = _diagnose_filters(need, filters_of(need.link.index))
+                protections.append(DeviceProtection(need.owner, need.link.name, problem, exposed))
+        return tuple(protections)
 
     def has_only_ours(self, index: int) -> bool:
         """Check whether vswitchctl's filter is the only ingress filter of a device. Raises ApplyError."""
@@ -183,14 +184,14 @@ class HostFilters:
         return self._cached[index]
 
     def _verify_repair(
-        self, wrong: Sequence[NeededFilter], lacking: set[int], errors: Mapping[int, OSError]
+        self, wrong: Sequence[NeededFilter], had_no_filter: set[int], errors: Mapping[int, OSError]
     ) -> Repair:
         """Read the tc filters again after a repair, and report the added filters and the failures."""
         added = list[DeviceProtection]()
         failed = list[DeviceProtection]()
         for need in wrong:
             index = need.link.index
-            error = errors.get(need.link.index)
+            error = errors.get(index)
             if need.owner is None or (error is not None and error.errno == errno.ENODEV):
                 continue
             problem, exposed = _diagnose_filters(need, self._filters(index))
@@ -198,7 +199,7 @@ class HostFilters:
                 if error is not None:
                     problem = f"{problem} (the kernel reported this error: {error.strerror})"
                 failed.append(DeviceProtection(need.owner, need.link.name, problem, exposed))
-            elif index in lacking:
+            elif index in had_no_filter:
                 added.append(DeviceProtection(need.owner, need.link.name))
         return Repair(tuple(added), tuple(failed))
 
@@ -210,28 +211,31 @@ class HostFilters:
         for each device.
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
-        errors = self._run({index: ingress_filter.set_kind(index, kind) for index, kind in filters.items()})
+        filter_errors = self._run(
+            {index: ingress_filter.set_kind(index, kind) for index, kind in filters.items()}
+        )
         # If a filter has failed because its qdisc was refused, report the error of the qdisc.
-        causes = {index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST}
-        return {index: causes.get(index, error) for index, error in errors.items()}
+        refused_qdiscs = {
+            index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST
+        }
+        return {index: refused_qdiscs.get(index, error) for index, error in filter_errors.items()}
 
     def _delete(self, indexes: Iterable[int]) -> dict[int, OSError]:
         """Delete vswitchctl's tc filter from the given devices, and return the errors by ifindex.
 
         A device's clsact qdisc is deleted too if no filters remain.
         """
-        has_foreign_filters = {
-            index: self._filters(index).others or ingress_filter.has_egress_filters(self._channel, index)
-            for index in indexes
-        }
-        errors = self._run({index: ingress_filter.delete_filter(index) for index in has_foreign_filters})
-        self._run(
-            {
-                index: ingress_filter.delete_qdisc(index, "clsact")
-                for index in has_foreign_filters
-                if not has_foreign_filters[index]
-            }
-        )
+        filter_deletions = dict[int, bytes]()
+        qdisc_deletions = dict[int, bytes]()
+        for index in indexes:
+            filter_deletions[index] = ingress_filter.delete_filter(index)
+            is_qdisc_shared = self._filters(index).others or ingress_filter.has_egress_filters(
+                self._channel, index
+            )
+            if not is_qdisc_shared:
+                qdisc_deletions[index] = ingress_filter.delete_qdisc(index, "clsact")
+        errors = self._run(filter_deletions)
+        self._run(qdisc_deletions)
         return errors
 
     def _run(self, requests: Mapping[int, bytes]) -> dict[int, OSError]:

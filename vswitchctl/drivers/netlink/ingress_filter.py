@@ -81,6 +81,7 @@ PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     ),
 }
 
+# Outside direct-action mode, the result -1 means that a frame matches, so the action runs (tc-bpf(8)).
 _MATCH_ALL: Final = bpf.assemble([Instruction(bpf.RETURN, 0xFFFFFFFF)])
 _KINDS: Final = {program: kind for kind, program in PROGRAMS.items()}
 _DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
@@ -135,9 +136,9 @@ def _set_redirect(index: int, kind: Redirect) -> bytes:
     return _set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
 
 
-def _set_program(index: int, program: bytes, mode: bytes) -> bytes:
+def _set_program(index: int, program: bytes, verdict_attribute: bytes) -> bytes:
     length = struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES)
-    options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + mode
+    options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + verdict_attribute
     body = _filter(index) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
     return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
 
@@ -201,7 +202,7 @@ def _our_kind(body: bytes) -> IngressFilter | None:
     """Decode a tc filter, or return None if it belongs to another program."""
     options = _our_options(body)
     program = _our_program(options)
-    if not program:
+    if not program:  # The filter is a redirect, or belongs to another program.
         return _our_redirect(options)
     return _KINDS.get(program) or OwnAddresses(program)
 

@@ -199,7 +199,7 @@ def _create_marked_file(path: Path, mark: str) -> None:
 def _open_new_file(path: Path) -> tuple[int, bool]:
     """Create an anonymous file with O_TMPFILE, or a regular file if O_TMPFILE is not supported.
 
-    Return the file descriptor, and a flag that is true for a regular file.
+    Return the file descriptor, and whether the file already has its name.
     """
     try:
         return os.open(path.parent, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600), False

@@ -37,16 +37,21 @@ def is_relevant_event(contents: Contents | None, kind: int, body: bytes) -> bool
 def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
     family, index = parse_link_header(body)
     before = contents.by_index.get(index)
-    if before is not None and (before.owner is not None or before.index == LO_INDEX):
+    if before is not None and _is_always_watched(before):
         return True
-    if before is not None and before.tun and before.marked:
+    if family != socket.AF_UNSPEC:  # AF_BRIDGE events describe a bridge port, and not the device itself.
+        return False
+    if kind == rtnl.RTM_DELLINK:
+        return before is not None
+    if before is None:  # The device is new.
         return True
-    if family == socket.AF_UNSPEC and kind == rtnl.RTM_NEWLINK:
-        if before is None:
-            return True
-        return _watched_attributes(before, contents) != _watched_attributes(parse_link(body), contents)
-    # Ignore AF_BRIDGE events. They report changes to bridge ports, and not deleted devices.
-    return family == socket.AF_UNSPEC and before is not None
+    return _watched_attributes(before, contents) != _watched_attributes(parse_link(body), contents)
+
+
+def _is_always_watched(link: Link) -> bool:
+    """Return whether this is the loopback device, or a veth interface, bridge or TUN device of vswitchctl."""
+    is_our_tun = link.tun is not None and link.marked is not None
+    return link.owner is not None or link.index == LO_INDEX or is_our_tun
 
 
 def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
@@ -57,12 +62,11 @@ def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
     """
     if link.kind == TAP:
         return link.name, link.alias, link.promiscuous, link.master, link.up
-    return (
-        link.name,
-        link.alias,
-        link.promiscuous,
-        *(_link_settings(link) if link.promiscuous or link.index in contents.added_addresses else ()),
-    )
+    watched = (link.name, link.alias, link.promiscuous)
+    carries_tunnels = link.promiscuous or link.index in contents.added_addresses
+    if carries_tunnels:
+        return watched + _link_settings(link)
+    return watched
 
 
 def _link_settings(link: Link) -> tuple[object, ...]:
@@ -104,5 +108,6 @@ def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
     The check is needed because the kernel sends repeated events for an unchanged SLAAC address.
     """
     is_cached = address.text in contents.global_addresses.get(address.index, frozenset())
-    differs_from_cache = not is_cached if kind == rtnl.RTM_NEWADDR else is_cached
+    exists_now = kind == rtnl.RTM_NEWADDR
+    differs_from_cache = exists_now != is_cached
     return contents.root and address.scope == RT_SCOPE_UNIVERSE and differs_from_cache

@@ -172,20 +172,27 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 
     The kernel cannot create the peer and bring it up in a single request (ENOTCONN).
     """
-    inner = _new_link_attributes(peer.name, peer.mtu)
+    peer_end = _new_link_attributes(peer.name, peer.mtu)
     if peer.mac is not None:
-        inner += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(peer.mac))
+        peer_end += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(peer.mac))
     if peer.descriptor is not None:
-        inner += _u32(IFLA["IFLA_NET_NS_FD"], peer.descriptor)
+        peer_end += _u32(IFLA["IFLA_NET_NS_FD"], peer.descriptor)
     info = _nested(
         IFLA["IFLA_LINKINFO"],
         attribute(IFLA_INFO_KIND, b"veth\0"),
-        _nested(IFLA_INFO_DATA, _nested(VETH_INFO_PEER, inner)),
+        _nested(IFLA_INFO_DATA, _nested(VETH_INFO_PEER, peer_end)),
     )
-    outer = _new_link_attributes(name, mtu)
+    first_end = _new_link_attributes(name, mtu)
     if mac is not None:
-        outer += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(mac))
-    return request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, outer + info)
+        first_end += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(mac))
+    return request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, first_end + info)
+
+
+_PLAIN_BRIDGE = _nested(
+    IFLA["IFLA_LINKINFO"],
+    attribute(IFLA_INFO_KIND, b"bridge\0"),
+    _nested(IFLA_INFO_DATA, _u32(IFLA_BR_STP_STATE, 0), attribute(IFLA_BR_MCAST_SNOOPING, b"\0")),
+)
 
 
 def new_bridge(name: str, mtu: int) -> bytes:
@@ -207,13 +214,6 @@ def disable_stp_and_snooping(name: str) -> bytes:
     """
     body = _EMPTY_LINK_HEADER + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
     return request(rtnl.RTM_NEWLINK, 0, body)
-
-
-_PLAIN_BRIDGE = _nested(
-    IFLA["IFLA_LINKINFO"],
-    attribute(IFLA_INFO_KIND, b"bridge\0"),
-    _nested(IFLA_INFO_DATA, _u32(IFLA_BR_STP_STATE, 0), attribute(IFLA_BR_MCAST_SNOOPING, b"\0")),
-)
 
 
 def disable_learning(name: str) -> bytes:
@@ -243,7 +243,8 @@ def set_link(
     ifindex of the bridge to join, or 0 to leave the current bridge.
     """
     flags = IFF_UP if up else 0
-    body = LINK.pack(0, 0, index, flags, flags)
+    flags_to_change = flags  # With `up=False`, the device keeps its state.
+    body = LINK.pack(0, 0, index, flags, flags_to_change)
     if not index:
         body += _text(IFLA["IFLA_IFNAME"], name)
     if alias is not None:

@@ -6,7 +6,7 @@ after an upgrade of vswitchctl, or while a device moves between bridges.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
@@ -50,28 +50,51 @@ def needed_filters(
     """
     detours = dict(_detours(root))
     for link in root.by_index.values():
-        owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
-        if link.name in foreign.uplinks and link.marked is None:
-            yield _uplink_need(root, link, foreign.uplinks[link.name])
-        elif link.is_host_side and link.group == EXIT:
-            # The host routes these packets, and flows protect it.
-            yield NeededFilter(link, owner=None, kind=None)
-        elif link.is_host_side:
-            program = own_addresses_program(root.addresses.get(link.index, ()))
-            yield NeededFilter(link, owner, OwnAddresses(program))
-        elif link.index in detours:
-            yield NeededFilter(link, link.marked, detours[link.index])
-        elif link.kind == TAP:
-            yield _tap_need(root, link, foreign, has_filter)
-        elif link.kind == "bridge":
-            if owner is not None:
-                yield NeededFilter(link, owner, HostFilter.ALL)
-        elif owner is not None:
-            if not is_host_port(owner):
-                yield NeededFilter(link, owner, _veth_filter(root, link))
-        # Remove the filter from an unmanaged device that is no longer an uplink, or that the host uses.
-        elif has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
-            yield NeededFilter(link, owner=None, kind=None)
+        need = _need_of(root, link, foreign, detours, has_filter)
+        if need is not None:
+            yield need
+
+
+def _need_of(
+    root: Contents,
+    link: Link,
+    foreign: ForeignDevices,
+    detours: Mapping[int, Redirect],
+    has_filter: Callable[[int], bool],
+) -> NeededFilter | None:
+    """Decide which filter one device needs. Return None to leave the device as it is."""
+    if link.name in foreign.uplinks and link.marked is None:
+        return _uplink_need(root, link, foreign.uplinks[link.name])
+    if link.is_host_side:
+        return _host_side_need(root, link)
+    if link.index in detours:
+        return NeededFilter(link, link.marked, detours[link.index])
+    if link.kind == TAP:
+        return _tap_need(root, link, foreign, has_filter)
+    return _other_device_need(root, link, foreign, has_filter)
+
+
+def _host_side_need(root: Contents, link: Link) -> NeededFilter:
+    if link.group == EXIT:
+        # The host must route the packets of a router with `through_host`, so flows protect it instead.
+        return NeededFilter(link, owner=None, kind=None)
+    program = own_addresses_program(root.addresses.get(link.index, ()))
+    return NeededFilter(link, link.owner, OwnAddresses(program))
+
+
+def _other_device_need(
+    root: Contents, link: Link, foreign: ForeignDevices, has_filter: Callable[[int], bool]
+) -> NeededFilter | None:
+    """Decide on a Linux bridge, a veth interface or an unmanaged device. None leaves the device as it is."""
+    owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
+    if link.kind == "bridge":
+        return None if owner is None else NeededFilter(link, owner, HostFilter.ALL)
+    if owner is not None:  # The device is a veth interface of vswitchctl.
+        return None if is_host_port(owner) else NeededFilter(link, owner, _veth_filter(root, link))
+    # Remove the filter from an unmanaged device that is no longer an uplink, or that the host uses.
+    if has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
+        return NeededFilter(link, owner=None, kind=None)
+    return None
 
 
 def _detours(root: Contents) -> Iterator[tuple[int, Redirect]]:
@@ -149,8 +172,9 @@ def _tap_need(
     if owner is not None and (bridge is None or link.group == PLUGGED):
         return NeededFilter(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)
-    if bridge_owner is not None and (
-        owner is not None or link.name in foreign.taps or has_filter(link.index)
-    ):
-        return NeededFilter(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
+    if bridge_owner is not None:
+        # An unmarked device gets no filter until libvirt has set it up, or its VM could fail to start.
+        is_ready = owner is not None or link.name in foreign.taps or has_filter(link.index)
+        if is_ready:
+            return NeededFilter(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
     return NeededFilter(link, owner=None, kind=None)

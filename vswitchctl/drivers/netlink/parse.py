@@ -158,9 +158,9 @@ class Link:
 
 def parse_tap_mark(alias: str) -> tuple[Owner, str] | None:
     """Parse the alias of a TAP device as `Link.tap_mark` describes."""
-    text, _, former = alias.partition(" ")
-    owner = parse_alias(text)
-    return None if owner is None else (owner, former)
+    owner_alias, _, original_bridge = alias.partition(" ")
+    owner = parse_alias(owner_alias)
+    return None if owner is None else (owner, original_bridge)
 
 
 def parse_ingress_index(body: bytes) -> int | None:
@@ -183,6 +183,7 @@ def parse_link(body: bytes) -> Link:
     info = attributes(fields.get(IFLA["IFLA_LINKINFO"], b""), 0)
     kind = info.get(IFLA_INFO_KIND, b"").rstrip(b"\0").decode(errors="replace")
     options = attributes(info.get(IFLA_INFO_DATA, b""), 0) if kind == "bridge" else {}
+    # A bridge option is an integer, so it is on if any of its bytes is not zero.
     return Link(
         index=index,
         name=text("IFLA_IFNAME"),

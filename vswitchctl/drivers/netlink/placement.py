@@ -65,7 +65,9 @@ def _place_pair(
     spec: VethSpec = change.desired
     tagged_ends = owned.get(str(change.key), [])
     pair = _find_reusable_pair(host, spec, tagged_ends)
-    if pair is None:  # A new pair is needed, so its two names must become free.
+    if pair is not None:
+        placement.pairs[id(change)] = pair
+    else:  # A new pair is needed, so its two names must become free.
         for end in (spec.a, spec.b):
             occupant = _find_existing_device(host, end)
             if occupant is None or occupant in tagged_ends:
@@ -75,8 +77,6 @@ def _place_pair(
                 placement.refused.append((change, _describe_name_conflict(end.name, end.namespace)))
                 return
             placement.doomed[occupant] = change
-    else:
-        placement.pairs[id(change)] = pair
     for stray in tagged_ends:
         if pair is None or stray not in pair:
             placement.doomed[stray] = change
@@ -122,7 +122,7 @@ def describe_creation_error(change: Change, error: OSError) -> str:
 
 
 def _describe_name_conflict(name: str, namespace: str = ROOT) -> str:
-    if namespace:
+    if namespace != ROOT:
         return (
             f"device '{name}' already exists in namespace '{namespace}' and is not managed by vswitchctl; "
             "rename the interface or delete the device"

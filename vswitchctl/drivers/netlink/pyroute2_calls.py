@@ -61,7 +61,8 @@ def encode_request(
     If the request will be sent through a `Channel`, include NLM_F_ACK in `flags`.
     """
     request = message_class()
-    request.update(fields, **nested(**attributes))
+    request.update(fields)
+    request.update(nested(**attributes))
     request["header"].update(type=kind, flags=NLM_F_REQUEST | flags)
     request.encode()
     return bytes(request.data)

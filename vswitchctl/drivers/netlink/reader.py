@@ -48,26 +48,24 @@ from vswitchctl.runtime.memo import function_cache
 def read_contents(channel: Channel, namespace: str) -> Contents:
     """Read the devices of a network namespace, with the addresses and routes relevant to vswitchctl."""
     by_index = {link.index: link for link in map(parse_link, channel.dump(rtnl.RTM_GETLINK))}
-    ends = [link for link in by_index.values() if link.kind == "veth" and link.owner is not None]
-    has_tun = namespace != ROOT and any(link.tun and link.marked for link in by_index.values())
     is_root = namespace == ROOT
-    address_dump = channel.dump(rtnl.RTM_GETADDR) if ends or has_tun or is_root else []
-    host_sides = {link.index for link in ends if link.is_host_side}
-    global_addresses = [
-        address
-        for address in map(parse_address, address_dump)
-        if is_root and address.scope == RT_SCOPE_UNIVERSE and address.index not in host_sides
-    ]
+    our_veths = [link for link in by_index.values() if link.kind == "veth" and link.owner is not None]
+    has_tun = not is_root and any(link.tun and link.marked for link in by_index.values())
+    needs_addresses = is_root or has_tun or bool(our_veths)
+    address_dump = channel.dump(rtnl.RTM_GETADDR) if needs_addresses else []
+    global_addresses = _host_addresses(address_dump, our_veths) if is_root else []
     # vswitchctl recognizes the IP addresses that it added by the attribute IFA_PROTO.
     # Linux before 5.18 lacks IFA_PROTO, so vswitchctl treats all of the host's addresses as unmanaged there.
     own_addresses = _by_index(address for address in global_addresses if address.protocol == ROUTE_PROTOCOL)
     # Skip the host's routing table, which may be huge, unless vswitchctl added an address to the host.
-    routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if own_addresses or not is_root else ())
+    skips_routes = is_root and not own_addresses
+    route_dump = [] if skips_routes else channel.dump(rtnl.RTM_GETROUTE)
+    routes = map(parse_route, route_dump)
     return Contents(
         links={link.name: link for link in by_index.values()},
         addresses=_by_index(marked_addresses(address_dump)),
         routes=frozenset(route for route in routes if route is not None),
-        unchecksummed=frozenset(link.index for link in ends if not _tx_checksum(channel, link)),
+        unchecksummed=frozenset(link.index for link in our_veths if not _tx_checksum(channel, link)),
         nsid=channel.nsid,
         by_index=by_index,
         forwarding=has_tun and _is_forwarding(namespace),
@@ -75,6 +73,16 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         added_addresses=own_addresses,
         root=is_root,
     )
+
+
+def _host_addresses(address_dump: Iterable[bytes], our_veths: Iterable[Link]) -> list[Address]:
+    """Return the global addresses of the root namespace, except those of `host-port` nodes and exits."""
+    host_sides = {link.index for link in our_veths if link.is_host_side}
+    return [
+        address
+        for address in map(parse_address, address_dump)
+        if address.scope == RT_SCOPE_UNIVERSE and address.index not in host_sides
+    ]
 
 
 def _by_index(addresses: Iterable[Address]) -> dict[int, frozenset[str]]:
@@ -95,13 +103,15 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
     unchecksummed = set(before.unchecksummed)
     non_tap_version = before.non_tap_version
     for index in indexes:
-        former = by_index.pop(index, None)
+        cached = by_index.pop(index, None)
         link = _read_link(channel, index)
-        for device in filter(None, (former, link)):
-            if device.kind == "veth" and not (device.is_host_side or index in before.global_addresses):
-                non_tap_version = object()  # A new version token makes `Assembler` find the veth pairs again.
-            elif device.kind != TAP or device.tun:
+        for device in (cached, link):
+            if device is None or (device.kind == TAP and device.tun is None):
+                continue  # A TAP device affects nothing else in the cache.
+            has_addresses = device.is_host_side or index in before.global_addresses
+            if device.kind != "veth" or has_addresses:
                 return None
+            non_tap_version = object()  # A new version token makes `Assembler` find the veth pairs again.
         unchecksummed.discard(index)
         if link is not None:
             by_index[index] = link
@@ -196,27 +206,27 @@ class VethPairs:
 
     - `whole` has the intact pairs, keyed by topology object (for example a link).
     - `broken` has the damaged pairs, keyed by topology object.
-    - `ends` lists the veth interfaces whose ownership tag (the interface alias) is missing.
+    - `unmarked_ends` maps each veth interface that has lost its ownership tag to the owner of its peer.
     """
 
     whole: dict[str, VethSpec]
     broken: dict[str, tuple[VethEnd, ...]]
-    ends: dict[str, Owner | None]
+    unmarked_ends: dict[str, Owner | None]
 
 
 def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
     """Find the veth pairs of vswitchctl in the given namespaces, and classify them as intact or broken."""
-    veth_pairs = VethPairs(whole={}, broken={}, ends={})
+    veth_pairs = VethPairs(whole={}, broken={}, unmarked_ends={})
     for key, ends in ends_by_owner(contents).items():
         specs = tuple(contents[end.namespace].end(end.namespace, end.link) for end in ends)
         owner = ends[0].link.owner
-        whole = len(ends) == 2 and are_peers(ends[0], ends[1], contents)
-        if owner is not None and whole and all(end.link.up for end in ends):
+        is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], contents)
+        if owner is not None and is_pair and all(end.link.up for end in ends):
             veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
             veth_pairs.broken[key] = specs
             # If only one interface of a veth pair is tagged as managed, treat both interfaces as managed.
-            veth_pairs.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
+            veth_pairs.unmarked_ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
     return veth_pairs
 
 
@@ -238,10 +248,7 @@ class Assembler:
         `contents` holds the state of the managed namespaces. `names` lists all other entries in /run/netns,
         such as the namespaces of other programs.
         """
-        inputs = (
-            *contents,
-            *(namespace_contents.non_tap_version for namespace_contents in contents.values()),
-        )
+        inputs = tuple((name, cached.non_tap_version) for name, cached in contents.items())
         if self._veth_pairs is None or self._veth_inputs != inputs:
             self._veth_pairs = find_veth_pairs(contents)
             self._veth_inputs = inputs
@@ -271,7 +278,7 @@ def _assemble(
     return ObservedNetlink(
         owned=state,
         broken=veths.broken,
-        devices={link.name: link.owner for link in root.links.values()} | veths.ends,
+        devices={link.name: link.owner for link in root.links.values()} | veths.unmarked_ends,
         namespaces={**{name: spec.owner for name, spec in state.namespaces.items()}, **names},
         unopened=frozenset(link.name for link in root.links.values() if not link.promiscuous),
         taps=taps,
@@ -287,10 +294,15 @@ def _assemble(
 def _tap_spec(alias: str, bridge: str, group: int, is_up: bool) -> TapSpec | None:
     """Describe a TAP device, unless it has no ownership mark."""
     mark = parse_tap_mark(alias)
+    if mark is None:
+        return None
+    owner, former = mark
     # TAP devices for Open vSwitch must be in the interface group PLUGGED, which nftables isolates.
     # Report a TAP device as down if its interface group is wrong, so that the daemon repairs it.
-    has_correct_group = group != PLUGGED if bridge else group == PLUGGED
-    return None if mark is None else TapSpec(*mark, master=bridge, up=is_up and has_correct_group)
+    must_be_plugged = not bridge
+    is_plugged = group == PLUGGED
+    has_correct_group = is_plugged == must_be_plugged
+    return TapSpec(owner, former=former, master=bridge, up=is_up and has_correct_group)
 
 
 def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
@@ -298,14 +310,19 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
 
     Each NIC is paired with the veth interface that connects the host to that bridge.
     """
-    ports = {name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner}
-    if not ports:
+    veth_owners = {
+        name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner
+    }
+    if not veth_owners:
         return
-    for name, link in root.links.items():
-        owner = ports.get(host_port(name)) if link.owner is None and link.kind != TAP else None
+    for name, nic in root.links.items():
+        if nic.owner is not None or nic.kind == TAP:
+            continue
+        port_name = host_port(name)
+        owner = veth_owners.get(port_name)
         if owner is not None:
-            port = root.links[host_port(name)]
-            moved = port.mac == link.mac and not root.global_addresses.get(link.index)
+            port = root.links[port_name]
+            moved = port.mac == nic.mac and not root.global_addresses.get(nic.index)
             yield name, HostPortSpec(owner, port.name, moved)
 
 
@@ -319,12 +336,16 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
     for link in root.links.values():
         addresses = root.global_addresses.get(link.index, empty)
         if addresses or (link.owner is None and link.kind != TAP):
-            own_addresses = root.added_addresses.get(link.index, empty)
-            peer_names = frozenset(peers.get(link.index, empty))
-            yield (
-                link.name,
-                Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, own_addresses, peer_names),
+            device = Device(
+                tap=link.kind == TAP,
+                mac=link.mac,
+                mtu=link.mtu,
+                up=link.up,
+                addresses=addresses,
+                given=root.added_addresses.get(link.index, empty),
+                peers=frozenset(peers.get(link.index, empty)),
             )
+            yield link.name, device
 
 
 def _peers(root: Contents) -> Mapping[int, set[str]]:

@@ -5,7 +5,7 @@ Devices are deleted first, in bulk. An object is skipped if it is no longer tagg
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, underlays
 from vswitchctl.drivers.netlink.reader import LocatedLink, are_peers, ends_by_owner
@@ -20,26 +20,37 @@ class Remover(Work):
     def run(self, changes: Sequence[Change]) -> None:
         tap_plugging.restore_taps(self, [change for change in changes if change.kind is Kind.TAP])
         underlays.clear_underlays(self, [change for change in changes if change.kind is Kind.UNDERLAY])
-        changes = [change for change in changes if change.kind not in (Kind.TAP, Kind.UNDERLAY)]
-        self._doomed_namespaces = {str(change.key) for change in changes if change.kind is Kind.NAMESPACE}
+        namespace_changes = [change for change in changes if change.kind is Kind.NAMESPACE]
+        device_changes = [
+            change for change in changes if change.kind not in (Kind.TAP, Kind.UNDERLAY, Kind.NAMESPACE)
+        ]
+        doomed_namespaces = {str(change.key) for change in namespace_changes}
+        doomed_devices = self._find_devices(device_changes, doomed_namespaces)
+        safe_to_delete = host_addresses.restore_host_addresses(self, doomed_devices)
+        self.delete(safe_to_delete)
+        self.done(len(device_changes))
+        for change in namespace_changes:
+            self._delete_namespace(change)
+        self.done(len(namespace_changes))
+
+    def _find_devices(
+        self, changes: Sequence[Change], doomed_namespaces: set[str]
+    ) -> dict[LocatedLink, Change | None]:
+        """Map each device that must be deleted to the change that asks for it."""
         # Devices that a crash left half-configured are deleted too. They belong to no change.
         to_delete: dict[LocatedLink, Change | None] = dict.fromkeys(self.unfinished())
         ends = ends_by_owner(self.host.contents)
         for change in changes:
+            devices: Iterable[LocatedLink] = ()
             if change.kind is Kind.LINUX_BRIDGE:
-                to_delete.update(dict.fromkeys(self._find_bridge(change), change))
+                devices = self._find_bridge(change)
             elif change.kind is Kind.VETH:
-                to_delete.update(
-                    dict.fromkeys(self._choose_ends_to_delete(ends.get(str(change.key), [])), change)
-                )
+                devices = self._choose_ends_to_delete(ends.get(str(change.key), []), doomed_namespaces)
             elif change.kind is Kind.TUN:
-                to_delete.update(dict.fromkeys(self._find_tun(change), change))
-        self.delete(host_addresses.restore_host_addresses(self, to_delete))
-        self.done(sum(change.kind is not Kind.NAMESPACE for change in changes))
-        for change in changes:
-            if change.kind is Kind.NAMESPACE:
-                self._delete_namespace(change)
-        self.done(sum(change.kind is Kind.NAMESPACE for change in changes))
+                devices = self._find_tun(change)
+            for device in devices:
+                to_delete[device] = change
+        return to_delete
 
     def _find_bridge(self, change: Change) -> Iterator[LocatedLink]:
         link = self.host.link(ROOT, str(change.key))
@@ -56,14 +67,16 @@ class Remover(Work):
         if link is not None and link.tun is not None and link.marked == change.owner:
             yield LocatedLink(str(change.key), link)
 
-    def _choose_ends_to_delete(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
+    def _choose_ends_to_delete(
+        self, ends: Sequence[LocatedLink], doomed_namespaces: set[str]
+    ) -> Sequence[LocatedLink]:
         """Choose which interfaces to delete in order to remove a veth pair.
 
         Deleting one interface of an intact pair removes both. Interfaces are skipped if their namespace is
         about to be deleted. Their peers are still deleted explicitly, because a running process can keep a
         deleted namespace alive.
         """
-        staying = [end for end in ends if end.namespace not in self._doomed_namespaces]
+        staying = [end for end in ends if end.namespace not in doomed_namespaces]
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
         return staying[:1] if is_pair else staying
 

@@ -30,6 +30,12 @@ DEVICE_GONE_ERRNOS = (errno.ENODEV,)
 The errors are ignored, and a netlink event reports the deletion.
 """
 
+_DEFAULT_GROUP = 0
+"""The interface group of a device that has not been put in any other group."""
+
+_NO_MASTER = 0
+"""Setting a device's master to this ifindex detaches the device."""
+
 
 def alias(spec: TapSpec) -> str:
     return f"{spec.owner.alias} {spec.former}".rstrip()
@@ -52,15 +58,7 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
         link = _find_tap(work, name)
         if link is None:
             continue
-        if not link.alias or link.tap_mark is not None:
-            group = 0 if spec.master else PLUGGED
-            batch.add(change, message.set_link(name, alias=alias(spec), group=group), DEVICE_GONE_ERRNOS)
-            batch.add(
-                change,
-                message.set_link(name, master=_desired_master_index(work, change, link), up=True),
-                DEVICE_GONE_ERRNOS,
-            )
-        else:
+        if _has_foreign_alias(link):
             work.fail(
                 change,
                 (
@@ -68,6 +66,11 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
                     "remove the alias"
                 ),
             )
+            continue
+        group = _DEFAULT_GROUP if spec.master else PLUGGED
+        batch.add(change, message.set_link(name, alias=alias(spec), group=group), DEVICE_GONE_ERRNOS)
+        master = _desired_master_index(work, change, link)
+        batch.add(change, message.set_link(name, master=master, up=True), DEVICE_GONE_ERRNOS)
     work.send(ROOT, batch)
     work.done(len(changes))
 
@@ -84,21 +87,20 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     for change in changes:
         name = str(change.key)
         link = _find_tap(work, name)
-        mark = link.tap_mark if link is not None else None
-        if mark is None:
+        if link is None or (mark := link.tap_mark) is None:
             continue
-        owner, former_place = mark
+        owner, bridge_and_settings = mark
         if owner != change.owner:
             continue
-        batch.add(change, message.set_link(name, group=0), DEVICE_GONE_ERRNOS)
-        former, _, settings = former_place.partition(" ")
-        bridge = work.host.link(ROOT, former) if former else None
-        if link is not None and bridge is not None and bridge.kind == "bridge":
+        batch.add(change, message.set_link(name, group=_DEFAULT_GROUP), DEVICE_GONE_ERRNOS)
+        bridge_name, _, settings = bridge_and_settings.partition(" ")
+        bridge = work.host.link(ROOT, bridge_name) if bridge_name else None
+        if bridge is not None and bridge.kind == "bridge":
             batch.add(change, message.set_link(name, master=bridge.index), DEVICE_GONE_ERRNOS)
-            for request, part in port_settings(link.index, settings):
-                batch.add(change, request, DEVICE_GONE_ERRNOS, part)
+            for request, label in port_settings(link.index, settings):
+                batch.add(change, request, DEVICE_GONE_ERRNOS, label)
         elif change.observed.master:
-            batch.add(change, message.set_link(name, master=0), DEVICE_GONE_ERRNOS)
+            batch.add(change, message.set_link(name, master=_NO_MASTER), DEVICE_GONE_ERRNOS)
         restored.append(change)
     work.send(ROOT, batch)
     alias_removals = Batch()
@@ -112,6 +114,10 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         with suppress(OSError):  # Ignore errors, because the kernel may lack nftables for bridges.
             unguard()
     work.done(len(changes))
+
+
+def _has_foreign_alias(link: Link) -> bool:
+    return bool(link.alias) and link.tap_mark is None
 
 
 def _changes_owner(change: Change) -> bool:
@@ -141,7 +147,7 @@ def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
     filters = dict[int, HostFilter]()
     for change in changes:
         link = _find_tap(work, str(change.key))
-        if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
+        if link is None or _has_foreign_alias(link) or is_kernel_port(root, link):
             continue
         if change.desired.master in root.links and root.links[change.desired.master].owner is None:
             continue  # Do not filter a TAP device that joins an unmanaged Linux bridge.
@@ -169,7 +175,8 @@ def _isolate_from_bridges() -> None:
 def _desired_master_index(work: Work, change: Change, link: Link) -> int | None:
     """Return the ifindex of the Linux bridge that a TAP device must join.
 
-    Return 0 to detach the device from its master, or None to leave the master unchanged.
+    Return `_NO_MASTER` to detach the device, or None to leave its master unchanged. If the bridge does not
+    exist, record the change as failed and return None.
     """
     wanted = change.desired.master
     if not wanted and is_kernel_port(work.host.contents[ROOT], link):
@@ -177,7 +184,7 @@ def _desired_master_index(work: Work, change: Change, link: Link) -> int | None:
         # ndo_del_slave (do_set_master in net/core/rtnetlink.c).
         return None
     if not wanted:
-        return 0 if link.master else None
+        return _NO_MASTER if link.master else None
     try:  # Query the kernel instead of the cache, because the bridge may have just been created.
         return work.host.channels[ROOT].index(wanted)
     except OSError:

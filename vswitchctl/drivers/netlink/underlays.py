@@ -15,6 +15,7 @@ import socket
 import time
 from collections.abc import Sequence
 from ipaddress import ip_interface
+from typing import NamedTuple
 
 from pyroute2.netlink import rtnl
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
@@ -37,39 +38,45 @@ detection (addrconf_dad_work in net/ipv6/addrconf.c).
 """
 
 
+class _TunnelBridge(NamedTuple):
+    """The Linux interface of a bridge that carries tunnels."""
+
+    ifindex: int
+    previous_addresses: frozenset[str]
+
+
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     """Configure the IP addresses and routes of the devices that carry tunnel traffic."""
     batch = Batch()
     root = work.host.contents[ROOT]
-    # For each bridge that carries tunnels, store its ifindex and its previous IP addresses.
-    bridges: dict[object, tuple[int, frozenset[str]]] = {}
+    bridges: dict[object, _TunnelBridge] = {}  # The keys are those of the changes.
     for change in changes:
         spec: UnderlaySpec = change.desired
-        names = [spec.device]
-        if spec.has_bridge:
-            names.append(str(change.key))
+        bridge_name = str(change.key)
+        names = [spec.device, bridge_name] if spec.has_bridge else [spec.device]
         missing = [name for name in names if work.host.link(ROOT, name) is None]
         if missing:
             work.fail(change, f"device '{missing[0]}' does not exist yet")
             continue
         batch.add(change, message.set_link(spec.device, up=True))
-        device, *bridge_indexes = [root.links[name].index for name in names]
+        device = root.links[spec.device].index
         present = root.global_addresses.get(device, frozenset())
         added_by_us = root.added_addresses.get(device, frozenset())
         foreign = present - added_by_us  # Addresses that another program has added are left alone.
         set_addresses(change, device, spec.on_device - foreign, added_by_us, batch)
-        for index in bridge_indexes:
-            present = root.global_addresses.get(index, frozenset())
-            set_addresses(change, index, spec.addresses, present, batch, routed=False)
-            bridges[change.key] = index, present
+        if spec.has_bridge:
+            bridge_index = root.links[bridge_name].index
+            on_bridge = root.global_addresses.get(bridge_index, frozenset())
+            set_addresses(change, bridge_index, spec.addresses, on_bridge, batch, routed=False)
+            bridges[change.key] = _TunnelBridge(bridge_index, previous_addresses=on_bridge)
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
         _set_routes(change, former_routes, spec.kernel_routes, batch)
     work.send(ROOT, batch)
     for change in work.not_failed(change for change in changes if change.key in bridges):
-        index, previous_addresses = bridges[change.key]
+        bridge = bridges[change.key]
         for address in change.desired.addresses:
-            timeout = 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
-            _delete_local_route(work, change, index, address, timeout)
+            timeout = 0 if address in bridge.previous_addresses else LOCAL_ROUTE_TIMEOUT
+            _delete_local_route(work, change, bridge.ifindex, address, timeout)
     work.done(len(changes))
 
 
@@ -93,14 +100,18 @@ def _delete_local_route(work: Work, change: Change, index: int, address: str, ti
     """
     request = _local_route_deletion(index, address)
     deadline = time.monotonic() + timeout
-    while (error := work.host.channels[ROOT].run([request])[0]) is not None:
-        if error.errno != errno.ESRCH:
+    while True:
+        (error,) = work.host.channels[ROOT].run([request])
+        if error is None:
+            return
+        if error.errno != errno.ESRCH:  # ESRCH means that the route does not exist.
             reason = (
                 f"the kernel refused to delete the local route to address {address} ({change.kind} "
                 f"'{change.name}'). The error is: {error.strerror}"
             )
             work.fail(change, reason)
-        if error.errno != errno.ESRCH or time.monotonic() >= deadline:
+            return
+        if time.monotonic() >= deadline:
             return
         time.sleep(0.001)
 

@@ -93,6 +93,13 @@ class Channel:
 
     Only one thread at a time may send requests. A separate thread receives the switch's messages and passes
     them to the method `message`.
+
+    Each callback receives the bridge's name first:
+
+    - `on_drift` runs when another program changes flows or meters.
+    - `on_packet` receives each packet-in.
+    - `on_port` runs when an existing port changes. It receives the port's name and whether the port is up.
+    - `on_ports` runs when a port is added or deleted.
     """
 
     def __init__(
@@ -172,11 +179,12 @@ class Channel:
         """
         deadline = (time.monotonic() + self._limits.whole) if self._limits.whole else None
         while True:
+            wait = timeout
+            if deadline is not None:
+                time_left = deadline - time.monotonic()
+                wait = max(0.0, min(timeout, time_left))
             try:
-                remaining = (
-                    timeout if deadline is None else max(0.0, min(timeout, deadline - time.monotonic()))
-                )
-                reply = self._replies.get(timeout=remaining)
+                reply = self._replies.get(timeout=wait)
             except Empty:
                 raise Unreachable(
                     f"bridge '{self.bridge}' did not reply within {counted(timeout, 'second')}",
@@ -201,7 +209,7 @@ class Channel:
 
     def message(self, kind: int, xid: int, data: bytes) -> bool:
         """Handle a message from the switch. Return False if os-ken should handle the message instead."""
-        if kind == MessageType.MULTIPART_REPLY and _parse_multipart_header(data)[0] == ofp.OFPMP_FLOW_MONITOR:
+        if kind == MessageType.MULTIPART_REPLY and _is_flow_monitor_reply(data):
             if reports_drift(data[HEADER.size + _MULTIPART.size :]):
                 self._on_drift(self.bridge)
             return True
@@ -222,8 +230,8 @@ class Channel:
             return True
         if xid in self._awaited:
             self._received_bytes += len(data)
-            # Abort the request if its replies exceed the size limit. The limit 0 means no limit.
-            if 0 < self._limits.octets < self._received_bytes:
+            has_size_limit = self._limits.octets > 0
+            if has_size_limit and self._received_bytes > self._limits.octets:  # Abort the request.
                 self._awaited = range(0)
                 self._replies.put(None)
             else:
@@ -236,15 +244,19 @@ class Channel:
         """Dispatch an asynchronous message: a meter change, port status or packet-in."""
         if kind == MessageType.REQUESTFORWARD:
             self._on_drift(self.bridge)
-        elif kind != MessageType.PORT_STATUS:
-            if self._on_packet is not None:
-                self._on_packet(self.bridge, data)
-        elif is_port_added_or_deleted(data):
+        elif kind == MessageType.PORT_STATUS:
+            self._dispatch_port_status(data)
+        elif self._on_packet is not None:
+            self._on_packet(self.bridge, data)
+
+    def _dispatch_port_status(self, data: bytes) -> None:
+        if is_port_added_or_deleted(data):
             self._on_ports(self.bridge)
         elif self._on_port is not None:
-            port = parse_port_status(data)
-            if port is not None:
-                self._on_port(self.bridge, *port)
+            status = parse_port_status(data)
+            if status is not None:
+                port_name, is_up = status
+                self._on_port(self.bridge, port_name, is_up)
 
     def _handle_unawaited_error(self, xid: int) -> bool:
         """Handle an OpenFlow error for a request that was sent without waiting for the reply.
@@ -276,19 +288,22 @@ class Channel:
         )
 
 
-def _parse_multipart_header(data: bytes) -> tuple[int, int]:
-    """Return the type and the flags of a multipart reply, or (-1, 0) if the reply is truncated."""
-    if len(data) < HEADER.size + _MULTIPART.size:
-        return -1, 0
-    kind, flags = _MULTIPART.unpack_from(data, HEADER.size)
-    return kind, flags
+def _is_truncated(multipart_reply: bytes) -> bool:
+    return len(multipart_reply) < HEADER.size + _MULTIPART.size
+
+
+def _is_flow_monitor_reply(multipart_reply: bytes) -> bool:
+    if _is_truncated(multipart_reply):
+        return False
+    kind, _flags = _MULTIPART.unpack_from(multipart_reply, HEADER.size)
+    return bool(kind == ofp.OFPMP_FLOW_MONITOR)
 
 
 def _has_more_parts(reply: Reply) -> bool:
     """Return whether more parts of a multipart reply will follow."""
-    if reply.kind != MessageType.MULTIPART_REPLY:
+    if reply.kind != MessageType.MULTIPART_REPLY or _is_truncated(reply.data):
         return False
-    _, flags = _parse_multipart_header(reply.data)
+    _kind, flags = _MULTIPART.unpack_from(reply.data, HEADER.size)
     return bool(flags & ofp.OFPMPF_REPLY_MORE)
 
 

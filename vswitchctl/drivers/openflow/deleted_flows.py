@@ -32,7 +32,8 @@ class DeletedFlowCounts:
             file, "the hit counts of some ACL rules will be lost when the daemon restarts"
         )
         self._lock = threading.Lock()
-        self._bridges = defaultdict[str, Counts](dict, {} if file is None else _read(file))
+        stored = {} if file is None else _read(file)
+        self._bridges: defaultdict[str, Counts] = defaultdict(dict, stored)
 
     def of(self, bridge: str) -> Counts:
         """Return a copy of the counters of a bridge's deleted flows."""
@@ -76,8 +77,8 @@ def _read(file: Path) -> dict[str, Counts]:
         stored = json.loads(file.read_text(encoding="utf-8"))
         return {
             bridge: {
-                int(cookie): (int(packets), int(byte_count))
-                for cookie, (packets, byte_count) in counts.items()
+                int(cookie_text): (int(packets), int(byte_count))
+                for cookie_text, (packets, byte_count) in counts.items()
             }
             for bridge, counts in stored.items()
         }

@@ -50,7 +50,7 @@ from vswitchctl.drivers.openflow.wire import (
     table_request,
 )
 from vswitchctl.errors import ApplyError, Unreachable
-from vswitchctl.model.flow import FlowKey, FlowTable
+from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
@@ -83,7 +83,7 @@ class OpenFlowDriver:
 
     def __init__(
         self,
-        doors: Path | Callable[[], Path] | Transports,
+        switch: Path | Callable[[], Path] | Transports,
         on_change: Callable[[str], None] | None = None,
         on_packet: Handler | None = None,
         on_session: Callable[[str, bool], None] | None = None,
@@ -94,15 +94,17 @@ class OpenFlowDriver:
     ) -> None:
         """Create the OpenFlow driver without connecting to any bridge.
 
-        For a local switch, `doors` is the directory that contains its sockets. For a remote switch, `doors`
-        is a `Transports` object.
+        For a local switch, `switch` is the directory that contains its sockets, or a function that returns
+        that directory. For a remote switch, it is a `Transports` object.
 
         `former` is the path of a file that stores the counters of deleted flows across restarts.
         """
-        if isinstance(doors, Path):
-            self._transports: Transports = LocalTransports(lambda: doors)
+        if isinstance(switch, Path):
+            self._transports: Transports = LocalTransports(lambda: switch)
+        elif callable(switch):
+            self._transports = LocalTransports(switch)
         else:
-            self._transports = LocalTransports(doors) if callable(doors) else doors
+            self._transports = switch
         self._monitors_flows = on_change is not None
         self._on_change = on_change or (lambda bridge: None)
         self._on_session = on_session or (lambda bridge, connected: None)
@@ -114,6 +116,7 @@ class OpenFlowDriver:
         self._channels: dict[str, Channel] = {}
         self._dpids: dict[str, int] = {}
         self._wanted: frozenset[str] = frozenset()
+        # This condition guards the tables of sessions and locks, and is notified when a session opens.
         self._changed = threading.Condition()
         self._locks: dict[str, threading.Lock] = {}
         # The flows that were just installed in an empty bridge. The next read shares these objects.
@@ -242,19 +245,19 @@ class OpenFlowDriver:
         - the packet and byte counts per cookie, for the flows in the given tables
         """
         ports: dict[int, PortCounts] = {}
-        flows: dict[int, int] = {}
+        flows_per_table: dict[int, int] = {}
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
-            rules = self._deleted_counts.of(bridge)
+            counts_by_cookie = self._deleted_counts.of(bridge)
             ports_xid, tables_xid = channel.reserve(2)
             channel.send([port_request(ports_xid) + table_request(tables_xid)])
             for body in bodies(channel, ports_xid, self._limits.silence):
                 ports.update(parse_port_stats(body))
             for body in bodies(channel, tables_xid, self._limits.silence):
-                add_table_counts(flows, body)
-            portions = split_tables(flows, tables)
+                add_table_counts(flows_per_table, body)
+            portions = split_tables(flows_per_table, tables)
             for body in request_portions(channel, portions, self._limits.silence):
-                add_counts(rules, body)
-        return BridgeCounts(ports, flows, rules, time.monotonic())
+                add_counts(counts_by_cookie, body)
+        return BridgeCounts(ports, flows_per_table, counts_by_cookie, time.monotonic())
 
     def waiting_packets(self) -> tuple[int, int]:
         """Return the number of queued packet-ins and the total number that the queue has dropped."""
@@ -281,7 +284,9 @@ class OpenFlowDriver:
         Raises Unreachable if the session is lost, and ApplyError if the switch rejects a whole bundle.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
-            counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
+            counted_flows: tuple[CountedFlow, ...] = ()
+            if counted:  # Read the counters first, because they disappear with the flows.
+                counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT)))
             if blank:
                 # Keep these flow objects. Reusing them saves memory when the flows are read back.
                 self._sent[bridge] = add
@@ -324,8 +329,8 @@ class OpenFlowDriver:
     def ports(self, bridge: str) -> dict[str, int]:
         """Map the name of each port to its OpenFlow port number. Raises Unreachable or ApplyError."""
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
-            bodies = request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports")
-            return {name: number for body in bodies for name, number in parse_port_names(body)}
+            replies = request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports")
+            return {name: number for body in replies for name, number in parse_port_names(body)}
 
     def count_groups(self, bridge: str) -> int:
         """Return the number of OpenFlow groups on the bridge. Raises Unreachable or ApplyError."""
@@ -423,11 +428,13 @@ class OpenFlowDriver:
         for example 'delete a connection'.
         """
         with self._channel(bridge) as channel:
-            xids = channel.reserve(len(items) + 1)
-            requests = [build_request(xid, item) for xid, item in zip(xids, items, strict=False)]
-            channel.send([b"".join(requests) + barrier(xids[-1])])
+            *item_xids, barrier_xid = channel.reserve(len(items) + 1)
+            requests = [build_request(xid, item) for xid, item in zip(item_xids, items, strict=False)]
+            channel.send([b"".join(requests) + barrier(barrier_xid)])
             errors = [
-                reply for reply in channel.replies(xids[-1], REPLY_TIMEOUT) if reply.kind == MessageType.ERROR
+                reply
+                for reply in channel.replies(barrier_xid, REPLY_TIMEOUT)
+                if reply.kind == MessageType.ERROR
             ]
         if errors:
             raise ApplyError(
@@ -445,8 +452,15 @@ class OpenFlowDriver:
 
     def session_up(self, bridge: str, send: Send, dpid: int) -> None:
         packets = self._packets
-        put = None if packets is None else packets.put
-        channel = Channel(bridge, send, self._on_change, put, self._on_port, self._limits, self._on_ports)
+        channel = Channel(
+            bridge,
+            send,
+            on_drift=self._on_change,
+            on_packet=None if packets is None else packets.put,
+            on_port=self._on_port,
+            limits=self._limits,
+            on_ports=self._on_ports,
+        )
         is_active = not self.is_passive(bridge)
         if self._monitors_flows and is_active:
             channel.monitor()

@@ -49,7 +49,7 @@ _SPLIT_BITS = tuple(chain.from_iterable(zip(_OBJECT_HASH_BITS, _RULE_NUMBER_BITS
 """The bits of the flow cookie that are used to split a large flow dump into smaller requests.
 
 A cookie has two fields that vary: the hash of an object's name, and a rule number. This tuple alternates
-between the bits of these two fields.
+between the bits of these two fields: hash bit 0, rule bit 0, hash bit 1, rule bit 1, and so on.
 """
 
 PAUSE_FRACTION = 0.5

@@ -29,6 +29,16 @@ _OWNER_START = 24
 _OWNER_END = 30
 """The first six bytes of the cookie, which identify the flow's owner, lie between these offsets."""
 
+# The first cookie byte of vswitchctl's flows, and the last two cookie bytes of flows created by `learn`.
+_OWN_FIRST_COOKIE_BYTE = MAGIC >> 56
+_LEARNED_COOKIE_SUFFIX = LEARNED_RULE.to_bytes(2, "big")
+
+_LENGTHS = Struct(">H48xH")
+"""The `struct` format for two fields of ofp_flow_stats: the total length and the match length."""
+
+_LENGTH_BYTES = (0, 1, 50, 51)
+"""In ofp_flow_stats, bytes 0 and 1 hold the record length, and bytes 50 and 51 the match length."""
+
 
 class MalformedReplyError(ValueError):
     """A switch's message is shorter or longer than its length fields say."""
@@ -122,47 +132,44 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
     To save memory, pass the flows that were just installed as `sent`. The result then shares those objects.
     """
-    missing = dict(sent or {})  # Each flow of the dump is removed from it, so only the absent ones remain.
+    unseen = dict(sent or {})  # Each flow of the dump is removed from it, so only the absent ones remain.
     owned: FlowTable = {}
     foreign: FlowTable = {}
     learned = 0
+    for run in _unpack_runs(bodies):
+        for table, priority, timeouts_and_flags, cookie, match_fields, instructions in run:
+            if cookie[0] != _OWN_FIRST_COOKIE_BYTE:
+                foreign[table + priority + match_fields] = cookie + timeouts_and_flags + instructions
+            elif cookie[6:] == _LEARNED_COOKIE_SUFFIX:
+                learned += 1
+            else:
+                key = table + priority + match_fields
+                value = cookie + timeouts_and_flags + instructions
+                # A flow that equals the sent one is taken from `sent` below.
+                if unseen.pop(key, None) != value:
+                    owned[key] = value
+    if sent:
+        absent_keys = list(unseen)
+        unseen = {}  # Free this dict before `sent` is copied. Removing its items has freed no memory.
+        owned = sent | owned  # So far, `owned` has only the flows that differ from `sent`.
+        for key in absent_keys:
+            del owned[key]
+    return ObservedFlows(owned, foreign, learned)
+
+
+def _unpack_runs(bodies: Iterable[bytes]) -> Iterator[Iterable[tuple[bytes, ...]]]:
+    """Yield the unpacked records of each run, which is a series of flow records with the same layout."""
     for body in bodies:
         offset = 0
         while offset < len(body):
             length, match_length = _read_lengths(body, offset)
             record = _record_format(length, match_length)
             run_end = _run_end(body, offset, length)
-            flows: Iterable[tuple[bytes, ...]]
-            if run_end == offset + length:
-                flows = (record.unpack_from(body, offset),)
+            if run_end == offset + length:  # The run has only one record.
+                yield (record.unpack_from(body, offset),)
             else:
-                flows = record.iter_unpack(memoryview(body)[offset:run_end])
-            for table, priority, timeouts_and_flags, cookie, match_fields, instructions in flows:
-                if cookie[0] != _OWN_COOKIE_PREFIX:
-                    foreign[table + priority + match_fields] = cookie + timeouts_and_flags + instructions
-                elif cookie[6:] == _LEARNED_COOKIE_SUFFIX:
-                    learned += 1
-                else:
-                    key = table + priority + match_fields
-                    value = cookie + timeouts_and_flags + instructions
-                    # A flow that equals the sent one is taken from `sent` below.
-                    if missing.pop(key, None) != value:
-                        owned[key] = value
+                yield record.iter_unpack(memoryview(body)[offset:run_end])
             offset = run_end
-    if sent:
-        # The result is `sent`, with the flows that differ from it, and without those that the bridge lacks.
-        # `missing` is dropped before that copy, because a dict does not free memory when items are removed.
-        absent = list(missing)
-        missing = {}
-        owned = sent | owned
-        for key in absent:
-            del owned[key]
-    return ObservedFlows(owned, foreign, learned)
-
-
-# The cookie prefix of vswitchctl's flows, and the cookie suffix of flows created by `learn`.
-_OWN_COOKIE_PREFIX = MAGIC >> 56
-_LEARNED_COOKIE_SUFFIX = LEARNED_RULE.to_bytes(2, "big")
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
@@ -193,21 +200,18 @@ def _run_end(body: bytes, offset: int, length: int) -> int:
     in one call. This pays off because the switch lists similar flows together.
     """
     following = offset + length
-    if body[following : following + 2] != body[offset : offset + 2]:
+    if body[following : following + 2] != body[offset : offset + 2]:  # The next record has another length.
         return following
     end_of_starts = len(body) - _MIN_FLOW_BYTES + 1  # No record can start at or after this offset.
     count = (len(body) - offset) // length
-    for at in _LENGTH_BYTES:
-        # The column holds this byte of every record from here on, assuming that they all have this length.
-        # So the equal bytes at its start count the records that agree with the first one in this byte.
-        column = body[offset + at : end_of_starts + at : length]
-        agreeing = len(column) - len(column.lstrip(column[:1]))
-        count = min(count, agreeing)
+    # Treat the rest of the body as a table with rows of `length` bytes. The run ends at the first row that
+    # differs from the top row in a column that holds a length.
+    for position in _LENGTH_BYTES:
+        column = body[offset + position : end_of_starts + position : length]
+        top_byte = column[:1]
+        equal_rows = len(column) - len(column.lstrip(top_byte))
+        count = min(count, equal_rows)
     return offset + count * length
-
-
-_LENGTH_BYTES = (0, 1, 50, 51)
-"""In ofp_flow_stats, bytes 0 and 1 hold the record length, and bytes 50 and 51 the match length."""
 
 
 @function_cache(maxsize=4096)
@@ -218,8 +222,14 @@ def _record_format(length: int, match_length: int) -> Struct:
     counters.
     """
     padded = (match_length + 7) & ~7
-    # The header yields the table, the priority, the timeouts with the flags, and the cookie.
-    head = "2xs9x2s6s4x8s16x4x"
+    head = (
+        "2x"  # Skip the length.
+        "s9x"  # Read the table, and skip the padding and the duration.
+        "2s"  # Read the priority.
+        "6s4x"  # Read the timeouts and the flags, and skip the importance and the padding.
+        "8s16x"  # Read the cookie, and skip the counters.
+        "4x"  # Skip the header of the match.
+    )
     match_fields = f"{match_length - 4}s{padded - match_length}x"
     instructions = f"{length - _STATS_HEAD - padded}s"
     return Struct(f">{head}{match_fields}{instructions}")
@@ -292,8 +302,8 @@ def _parse_counted_flow(body: bytes, offset: int) -> CountedFlow:
     ) = _COUNTED.unpack_from(body, offset)
     match_start = offset + _STATS_HEAD
     instructions_start = match_start + ((match_length + 7) & ~7)  # The match is padded to 8 bytes.
-    # The key omits the 4-byte header of the match.
-    key = b"%c%b%b" % (table, priority, body[match_start + 4 : match_start + match_length])
+    match_fields = body[match_start + 4 : match_start + match_length]  # Skip the match's 4-byte header.
+    key = b"%c%b%b" % (table, priority, match_fields)  # This joins the parts, with the table as one byte.
     value = cookie + timeouts_and_flags + body[instructions_start : offset + length]
     return CountedFlow(key, value, packets, byte_count, seconds + nanoseconds / 1e9)
 
@@ -306,7 +316,3 @@ def _flow_offsets(body: bytes) -> Iterator[int]:
         end = _run_end(body, offset, length)
         yield from range(offset, end, length)
         offset = end
-
-
-_LENGTHS = Struct(">H48xH")
-"""The `struct` format for two fields of ofp_flow_stats: the total length and the match length."""
