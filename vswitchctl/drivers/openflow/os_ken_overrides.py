@@ -129,7 +129,8 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         """The reason why the OpenFlow handshake with the switch failed, or an empty string."""
         super().__init__(sock, bridge)
         sock.settimeout(SEND_TIMEOUT)
-        if not isinstance(sock, BufferedUnixSocket):
+        is_remote = not isinstance(sock, BufferedUnixSocket)
+        if is_remote:
             self.socket = _HandshakeLimit(sock, self)
             self.max_unreplied_echo_requests = MAX_UNANSWERED_ECHOES
 

@@ -73,7 +73,8 @@ def packet_outs(packets: Packets) -> Iterator[bytes]:
     """Encode packet-out messages of equal size, and yield them in chunks of a few hundred kB."""
     if packets.bodies:
         length = len(packets.bodies[0])
-        fixed_fields = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
+        actions_length = packets.actions
+        fixed_fields = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, actions_length)
         # All messages start with the same bytes, so encode one with a blank body and cut that body off.
         template = message(MessageType.PACKET_OUT, PACKET_OUT_XID, fixed_fields + bytes(length))
         head = template[:-length]
@@ -98,7 +99,8 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
     try:
         properties = dict(_parse_properties(data[HEADER.size + 8 :]))
         userdata = properties.get(_USERDATA, b"")
-        opcode = opcode_of(userdata[:2] if userdata.startswith(SHARED) else userdata)
+        names_tenant = userdata.startswith(SHARED)
+        opcode = opcode_of(SHARED if names_tenant else userdata)
         if opcode is None or data[1] != MessageType.EXPERIMENTER:
             return None
         packet = properties[_PACKET]
@@ -108,7 +110,7 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
         fields = dict(_parse_fields(properties.get(_METADATA, b"")))
     except (StructError, LookupError, ValueError):
         return None
-    if userdata.startswith(SHARED):
+    if names_tenant:
         # Userdata that starts with SHARED names a tenant. The table and the opcode are then in a register, as
         # its high and its low byte.
         table, opcode = divmod(fields.get(PUNT_REASON.field.name, 0) & PUNT_REASON.mask, 0x100)
@@ -191,7 +193,7 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: list[tuple[int, Callable[[PacketIn], None]]] = []
-        """Pairs of a type of packet-in and a callback. Unlisted types go to the default handler."""
+        """Pairs of an opcode and a callback. Packets with other opcodes go to the default handler."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 
@@ -211,7 +213,8 @@ class PacketIns:
         """Queue a packet-in without blocking. The thread of an OpenFlow session calls this method."""
         queue_key = _read_tenant_key(data) or bridge
         with self._changed:
-            if self._waiting.put(queue_key, (bridge, data)) is not None:
+            evicted = self._waiting.put(queue_key, (bridge, data))
+            if evicted is not None:
                 self._dropped += 1
             self._changed.notify()
 

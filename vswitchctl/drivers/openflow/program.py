@@ -80,6 +80,7 @@ def sort_by_shape(mods: Iterable[Mod]) -> list[Mod]:
     shapes: defaultdict[Shape, list[Mod]] = defaultdict(list)
     for mod in mods:
         key, value = mod
+        # This is `_shape(mod)`, inlined because the loop runs for every flow.
         shapes[value is None, len(key), 0 if value is None else len(value)].append(mod)
     return list(chain.from_iterable(shapes[shape] for shape in sorted(shapes)))
 
@@ -113,7 +114,7 @@ def message_length(mod: Mod) -> int:
 
 def _length(shape: Shape) -> int:
     _, key_length, value_length = shape
-    return _flow_mod(key_length, value_length).size + _BUNDLE_HEADER_BYTES
+    return _template_for(key_length, value_length).size + _BUNDLE_HEADER_BYTES
 
 
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
@@ -123,7 +124,7 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
     at `xid`. If a bundle ID is given, the messages are added to that OpenFlow bundle.
     """
     for (_, key_length, value_length), begin, end in _runs(mods):
-        template = _flow_mod(key_length, value_length)
+        template = _template_for(key_length, value_length)
         batch_size = max(1, BUFFER_BYTES // template.size)
         for start in range(begin, end, batch_size):
             part = mods[start : min(start + batch_size, end)]
@@ -139,7 +140,7 @@ class _Span(NamedTuple):
     length: int
 
 
-class _FlowMod:
+class _FlowModTemplate:
     """A template for encoding many flow-mod messages of the same size.
 
     Pass `value_length=0` to build delete messages. These messages filter by vswitchctl's cookie prefix, so
@@ -204,6 +205,7 @@ class _FlowMod:
         fill = _fill_each if len(mods) <= _MAX_SMALL_BATCH else _fill_columns
         for source, spans in sources:
             for to, start, length in spans:
+                # A span counts from the start of the flow-mod, so a negative offset lies in `head`.
                 fill(buffer, source, len(mods), _Span(to + len(head), start, length))
         return buffer
 
@@ -234,8 +236,8 @@ def _fill_each(buffer: bytearray, source: bytes, count: int, span: _Span) -> Non
 
 
 @function_cache(maxsize=4096)
-def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
-    return _FlowMod(key_length, value_length)
+def _template_for(key_length: int, value_length: int) -> _FlowModTemplate:
+    return _FlowModTemplate(key_length, value_length)
 
 
 FLOWS_PER_BUNDLE = 500
@@ -284,7 +286,7 @@ def program(
     if blank:
         fill = _InitialFill(channel, mods, len(add) + len(remove))
         failures = fill.run(timeout, progress)
-        mods = fill.last
+        mods = fill.held_back
     sendable, too_long = _split_sendable(mods)
     failures += too_long + _commit_with_retries(channel, sendable, timeout)
     progress(len(sendable) + len(too_long))
@@ -307,24 +309,24 @@ class _InitialFill:
     """Installs flows in an empty bridge quickly, using several OpenFlow bundles.
 
     A partly programmed bridge could lack a deny rule, so it must not forward packets. Every packet starts in
-    table 0 (OpenFlow 1.4.1 section 5.1). The flows of table 0 are therefore held back in `self.last`, for the
+    table 0 (OpenFlow 1.4.1 section 5.1). The flows of table 0 are therefore collected in `held_back`, for the
     caller to install at the end.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
-        self.last: list[Mod] = []
+        self.held_back: list[Mod] = []
         self._channel = channel
-        self._coming = self._defer_table_zero(mods) if count > FLOWS_PER_BUNDLE else iter(mods)
+        self._unsent = self._defer_table_zero(mods) if count > FLOWS_PER_BUNDLE else iter(mods)
         self._xids = channel.reserve((count // FLOWS_PER_BUNDLE + 1) * _XIDS_PER_BUNDLE + 1)
         # The keys and the values of each bundle that has been sent, for a retry.
-        self._parts: list[tuple[Sequence[FlowKey], Sequence[FlowValue | None]]] = []
+        self._sent_bundles: list[tuple[Sequence[FlowKey], Sequence[FlowValue | None]]] = []
         self._failures: list[FlowFailure] = []
 
     def _defer_table_zero(self, mods: Iterable[Mod]) -> Iterator[Mod]:
         for mod in mods:
             key, _ = mod
             if key[0] == 0:  # The first byte of a key is the table number.
-                self.last.append(mod)
+                self.held_back.append(mod)
             else:
                 yield mod
 
@@ -336,7 +338,7 @@ class _InitialFill:
         self._channel.send(self._stream())
         progress(len(self._failures))
         for number in sorted(self._await_bundles(timeout, progress)):
-            keys, values = self._parts[number]
+            keys, values = self._sent_bundles[number]
             mods = list(zip(keys, values, strict=True))
             self._failures += _commit_with_retries(self._channel, mods, timeout)
             progress(len(mods))
@@ -348,16 +350,16 @@ class _InitialFill:
         for reply in self._channel.replies(self._xids[-1], timeout):
             number, position = divmod(reply.xid - self._xids.start, _XIDS_PER_BUNDLE)
             answers_commit = position == _XIDS_PER_BUNDLE - 1
-            if reply.kind == MessageType.ERROR and number < len(self._parts):
+            if reply.kind == MessageType.ERROR and number < len(self._sent_bundles):
                 failed.add(number)
             elif reply.kind == MessageType.BUNDLE_CONTROL and answers_commit and number not in failed:
-                keys, _ = self._parts[number]
+                keys, _ = self._sent_bundles[number]
                 progress(len(keys))
         return failed
 
     def _stream(self) -> Iterator[bytes | bytearray]:
         """Yield each OpenFlow bundle as bytes. After the last bundle, yield a barrier request."""
-        while batch := list(islice(self._coming, SORT_BATCH_SIZE)):
+        while batch := list(islice(self._unsent, SORT_BATCH_SIZE)):
             mods, too_long = _split_sendable(batch)
             self._failures += too_long
             for start in range(0, len(mods), FLOWS_PER_BUNDLE):
@@ -366,8 +368,8 @@ class _InitialFill:
 
     def _messages(self, mods: Sequence[Mod]) -> bytes:
         """Encode the next bundle as an open request, the flow-mods and a commit request."""
-        xid = self._xids[len(self._parts) * _XIDS_PER_BUNDLE]
-        self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
+        xid = self._xids[len(self._sent_bundles) * _XIDS_PER_BUNDLE]
+        self._sent_bundles.append(([key for key, _ in mods], [value for _, value in mods]))
         bundle = xid  # The xid of the open request also serves as the bundle's ID.
         open_request = bundle_control(xid, bundle, Bundle.OPEN_REQUEST)
         commit_request = bundle_control(xid + FLOWS_PER_BUNDLE + 1, bundle, Bundle.COMMIT_REQUEST)

@@ -94,6 +94,7 @@ class OvsdbDriver:
         pki_dir: Path | None = None,
     ) -> None:
         self._topologies = topologies
+        # `Latest` caches by identity, so `Steady` turns equal sets of names into the same object.
         self._filter_topologies = Latest(restrict_to_topologies)
         self._same_names = Steady[frozenset[str]]()
         self._on_transaction = on_transaction or (lambda seconds, done: None)
@@ -150,17 +151,17 @@ class OvsdbDriver:
         pending = [_sort_changes(changes)] if changes else []
         while pending:
             batch = pending.pop()
-            refused, refusal = self._transact(batch)
+            batch_failures, refusal = self._transact(batch)
             if refusal is not None and len(batch) > 1 and refusal.error in _ONE_ROW_ERRORS:
                 half = len(batch) // 2
                 # `pending` is a stack, so the first half is tried first.
                 pending += [batch[half:], batch[:half]]
                 continue
-            failures += refused
+            failures += batch_failures
             if refusal is not None:
-                refused_ids = {id(failure.change) for failure in refused}
+                reported_ids = {id(failure.change) for failure in batch_failures}
                 reason = _describe_refusal(refusal, self._database.remote)
-                failures += [Failure(change, reason) for change in batch if id(change) not in refused_ids]
+                failures += [Failure(change, reason) for change in batch if id(change) not in reported_ids]
             if progress is not None:
                 progress(len(batch))
         return failures
@@ -222,7 +223,7 @@ class OvsdbDriver:
         """
         deadline = time.monotonic() + timeout
         while True:
-            seqno, applied = self._progress()
+            seqno, applied = self._seqno_and_applied()
             if applied and self._have_ofports_or_errors(keys):
                 break
             if not self._database.wait_past(seqno, deadline):
@@ -245,7 +246,7 @@ class OvsdbDriver:
         """
         deadline = time.monotonic() + timeout
         while True:
-            seqno, applied = self._progress()
+            seqno, applied = self._seqno_and_applied()
             if applied:
                 return True
             if not self._database.wait_past(seqno, deadline):
@@ -287,7 +288,7 @@ class OvsdbDriver:
         self._zone_timeouts.close()
         self._database.close()
 
-    def _progress(self) -> tuple[int, bool]:
+    def _seqno_and_applied(self) -> tuple[int, bool]:
         """Return the database's sequence number, and whether ovs-vswitchd has applied the last write.
 
         This method is called often, so it must stay cheap and must not parse bridges or ports. Raises

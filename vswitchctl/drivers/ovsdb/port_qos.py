@@ -87,7 +87,7 @@ def _matches_spec(qos: Any, spec: QueuesSpec) -> bool:
 def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
     """Yield a message for each wrong QoS setting of a port. Ignore QoS rows of other programs."""
     qos = optional_value(row.qos)
-    if interface.type:
+    if interface.type:  # Internal, patch and tunnel ports have a type, and need no QoS.
         if qos is not None and row_owner(qos) is not None:
             yield "qos set"
     elif qos is None:
@@ -160,6 +160,7 @@ class QosWriter:
         if qos.other_config != qos_config(spec):
             qos.other_config = qos_config(spec)
         former_queues = dict(qos.queues)
+        # Each reused row is popped, so only the unwanted rows remain in `former_queues`.
         queues = {
             queue.number: self._ensure_queue_row(former_queues.pop(queue.number, None), queue)
             for queue in spec.guaranteed

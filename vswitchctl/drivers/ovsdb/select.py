@@ -57,12 +57,13 @@ def find_served(remotes: str, database: str, seconds: float = QUERY_TIMEOUT) -> 
     reasons = []
     for remote in remotes.split(","):
         try:
-            candidates.append(_read_status(remote, database, seconds))
+            served = _read_status(remote, database, seconds)
         except Unreachable as error:
             reasons.append(error.message)
-        else:
-            if candidates[-1].connected:
-                return candidates[-1]
+            continue
+        if served.connected:
+            return served
+        candidates.append(served)
     if not candidates:
         raise Unreachable("; ".join(reasons), "check that the ovsdb-server of the database is running")
     return candidates[0]

@@ -112,6 +112,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
                 results: list[Any] | Exception = self.results.get(timeout=max(0.0, remaining))
                 return results
             except queue.Empty:
+                # The deadline moves while the client is busy, so it may not have passed yet.
                 if time.monotonic() >= self._deadline + GRACE_TIMEOUT:
                     raise
 
@@ -124,7 +125,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     @property
     def _allowed_seconds(self) -> float:
         """Return the timeout plus the whole seconds by which it has been extended."""
-        return float(self.timeout + int(self._deadline - self._started - self.timeout))
+        extension = self._deadline - self._started - self.timeout
+        return float(self.timeout + int(extension))
 
     @contextmanager
     def _timeout_paused(self) -> Iterator[None]:
@@ -144,6 +146,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         replica = client.idl
         for attempt in range(MAX_ATTEMPTS):
             # Send nothing after the deadline, because the caller may already have made another change.
+            # `_wait_for_server` raises an error if the deadline has passed or the client has stopped.
             while not (replica.in_step and client.is_running and time.monotonic() < self._deadline):
                 self._wait_for_server(MAYBE_STORED if attempt else "")
             seqno = replica.change_seqno
@@ -193,7 +196,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             # Check for the reply again before switching servers, because a busy client may read it late.
             if time.monotonic() >= next_server_time and txn.commit() == txn.INCOMPLETE:
                 replica.try_next_server()
-                next_server_time = inf
+                next_server_time = inf  # An attempt switches servers only once.
         return txn
 
     def _wait_for_server(
@@ -205,7 +208,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         client is still connected, that error is raised instead of Unreachable.
         """
         client = self.ovsdb_connection
-        is_lost = not (client.waits_for_reconnect or client.idl.in_step)
+        is_lost = not client.waits_for_reconnect and not client.idl.in_step
         if is_lost or time.monotonic() >= self._deadline or not client.is_running:
             if refusal is not None and client.idl.in_step:
                 raise refusal

@@ -101,6 +101,7 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
     port.
     """
     (interface, *_) = row.interfaces
+    # The value is the bridge's name followed by the VLAN settings, such as 'br0 tag=5'.
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")
     former_bridge = bridges.get(name)
     if former_bridge is None or optional_value(interface.error):

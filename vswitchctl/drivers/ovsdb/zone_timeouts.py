@@ -125,10 +125,10 @@ def _plan_transactions(
     complete = True
     foreign_zones = frozenset[int]()
     root = root_row(api.tables)
-    kinds = (zones.keys() | root.datapaths.keys()) if root else ()
-    for kind in kinds:
-        datapath = _Datapath(api, kind)
-        requested = frozenset(zones.get(kind, ()) if datapath.bridges else ())
+    datapath_types = (zones.keys() | root.datapaths.keys()) if root else ()
+    for datapath_type in datapath_types:
+        datapath = _Datapath(api, datapath_type)
+        requested = frozenset(zones.get(datapath_type, ()) if datapath.bridges else ())
         foreign_zones |= requested & datapath.foreign_zones
         wanted = requested - datapath.foreign_zones
         if not wanted or datapath.has_lost_policy():
@@ -173,13 +173,15 @@ class _AddZonesCommand(Command):
 class _Datapath:
     """Builds the ovsdbapp commands that change the conntrack zones of one datapath type."""
 
-    def __init__(self, api: DatabaseApi, kind: str) -> None:
+    def __init__(self, api: DatabaseApi, datapath_type: str) -> None:
         self._api = api
-        self._kind = kind
+        self._datapath_type = datapath_type
         self._root = root_row(api.tables)
-        self._row = self._root.datapaths.get(kind)
+        self._row = self._root.datapaths.get(datapath_type)
         bridges = api.tables["Bridge"].rows.values()
-        self.bridges = {str(bridge.uuid) for bridge in bridges if (bridge.datapath_type or "system") == kind}
+        self.bridges = {
+            str(bridge.uuid) for bridge in bridges if (bridge.datapath_type or "system") == datapath_type
+        }
         # Read the references as UUIDs, because looking up the policy's row for each zone would be slow.
         references = read_columns(self._row, ["ct_zones"])["ct_zones"] if self._row else {}
         rows = api.tables["CT_Zone"].rows
@@ -187,8 +189,9 @@ class _Datapath:
         zones = {zone: read_columns(rows[uuid], columns) for zone, uuid in references.items()}
         self.own_zones = {zone for zone in zones if MARK in zones[zone]["external_ids"]}
         self.foreign_zones = zones.keys() - self.own_zones
+        # The own zones share one policy. If they disagree, the policy counts as missing.
         policies = {optional_value(zones[zone]["timeout_policy"]) for zone in self.own_zones}
-        self._policy = (
+        self._stored_policy = (
             api.tables["CT_Timeout_Policy"].rows.get(policies.pop()) if len(policies) == 1 else None
         )
 
@@ -199,13 +202,13 @@ class _Datapath:
         The database does not show the loss. vswitchctl therefore saves a list of bridges with the policy, and
         checks whether all of them are gone.
         """
-        saved_bridges = self._policy.external_ids.get(MARK, "") if self._policy else ""
+        saved_bridges = self._stored_policy.external_ids.get(MARK, "") if self._stored_policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(saved_bridges.split())
 
     def clear(self) -> Iterator[Command]:
         """Yield the commands that delete vswitchctl's conntrack timeout settings from this datapath."""
         if self._row and MARK in self._row.external_ids and not self.foreign_zones:
-            yield self._api.db_remove("Open_vSwitch", self._root.uuid, "datapaths", self._kind)
+            yield self._api.db_remove("Open_vSwitch", self._root.uuid, "datapaths", self._datapath_type)
         elif self._row and self.own_zones:
             yield self._api.db_remove("Datapath", self._row.uuid, "ct_zones", *self.own_zones)
         if self.own_zones:
@@ -214,7 +217,8 @@ class _Datapath:
     def assign(self, zones: Set[int]) -> Iterator[Command]:
         """Yield the commands that set the NAT timeouts on `zones` and remove them from other zones."""
         api = self._api
-        policy = self._policy
+        # `policy` and `datapath` each refer to a stored row, or to the command that creates the row.
+        policy = self._stored_policy
         mark = {MARK: "nat"}
         columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
         if policy is None:
@@ -227,12 +231,12 @@ class _Datapath:
         if self._row is None:
             datapath = api.db_create("Datapath", external_ids=mark)
             yield datapath
-            yield api.db_add("Open_vSwitch", self._root.uuid, "datapaths", {self._kind: datapath})
+            yield api.db_add("Open_vSwitch", self._root.uuid, "datapaths", {self._datapath_type: datapath})
         else:
             datapath = self._row.uuid
         missing_zones = zones - self.own_zones
-        if missing_zones and self._policy is not None:
-            yield _AddZonesCommand(api, datapath, self._policy.uuid, missing_zones)
+        if missing_zones and self._stored_policy is not None:
+            yield _AddZonesCommand(api, datapath, self._stored_policy.uuid, missing_zones)
         elif missing_zones:
             new_zones = {
                 zone: api.db_create("CT_Zone", timeout_policy=policy, external_ids=mark)

@@ -46,6 +46,7 @@ def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: f
     connection = Connection(stream)
     try:
         messages = [ovs.jsonrpc.Message.create_request(method, params) for method, params in requests]
+        # `send` returns an errno, or 0 on success.
         if any(connection.send(request) for request in messages):
             raise CallFailed("the server closed the connection")
         return [_receive_reply(connection, request, seconds) for request in messages]

@@ -94,6 +94,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         self._received = None
 
     def _parse_column(self, name: str, value: Any) -> None:
+        # `QuickParser` adds the attributes `kinds`, `refused` and `defaults` to the table.
         kinds = self._table.kinds
         refused = self._table.refused
         try:
@@ -191,16 +192,16 @@ class QuickRow(idl.Row):  # type: ignore[misc]
             value = data.plain(name)
         except KeyError:  # The column does not exist, so let the base class raise AttributeError.
             return super().__getattr__(name)
-        kind = type(value)
-        if kind is str or kind is int or kind is bool:
+        python_type = type(value)
+        if python_type is str or python_type is int or python_type is bool:
             return value
         column_type = data._table.columns[name].type
         if column_type.key.ref_table or (column_type.value is not None and column_type.value.ref_table):
             return self._resolve_references(column_type, value)
         # Return a copy of a set or a map, because the caller may modify it.
-        if kind is tuple:
+        if python_type is tuple:
             value = list(value)
-        elif kind is dict:
+        elif python_type is dict:
             value = dict(value)
         return value
 
@@ -221,7 +222,12 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         reads it every time.
         """
         replica = self._idl
-        if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
+        if (
+            self._table.rows.indexes
+            or replica.readonly
+            or not replica.txn
+            or self._changes is None  # The pending transaction deletes this row.
+        ):
             super().__setattr__(name, value)
             return
         column = self._table.columns[name]
@@ -245,10 +251,10 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     values = {}
     for name in names:
         value = data.plain(name)
-        kind = type(value)
-        if kind is tuple:
+        python_type = type(value)
+        if python_type is tuple:
             value = list(value)
-        elif kind is dict:
+        elif python_type is dict:
             value = dict(value)
         values[name] = value
     return values
@@ -275,7 +281,7 @@ def snapshot_to_json(snapshot: bytes | dict[str, Any], names: Container[str] | N
     """Return the named columns of a copied row, or all columns, as in RFC 7047 section 5.1."""
     if isinstance(snapshot, bytes):
         # The row is still as the server sent it, so it is returned whole, regardless of `names`.
-        return dict(_to_json(snapshot))
+        return dict(marshal.loads(snapshot))  # noqa: S302  # This process serialized these bytes.
     return {name: _to_json(value) for name, value in snapshot.items() if names is None or name in names}
 
 

@@ -38,7 +38,7 @@ class Identity:
     """Loads the TLS client credentials `ca.crt`, `host.crt` and `host.key` from a directory.
 
     `directory` is None if the client has no certificate. `failure` holds the TLS error of the last
-    connection, if any.
+    connection, if any. Its text calls the server "the peer", which `describe_failure` replaces.
     """
 
     def __init__(self, directory: Path | None) -> None:

@@ -106,7 +106,8 @@ class IntentServer:
     def gate(self) -> OvsDaemon:
         """Return the OVSDB relay (ovsdb(7)), which serves the hosts outside the Raft cluster.
 
-        The hosts reach it through `filter`, which lets each host write only its own rows.
+        The hosts reach it through `filter`, which lets each host write only its own rows. `open_gate` and
+        `close_gate` start and stop both processes.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -358,10 +359,11 @@ class IntentServer:
             "columns": list(rows[0]) if rows else ["name"],
             "until": until, "rows": rows, "timeout": int(seconds * 1000),
         }  # fmt: skip
-        request = self.remote, "transact", ["_Server", wait], seconds + GRACE_TIMEOUT
+        params = ["_Server", wait]
+        reply_timeout = seconds + GRACE_TIMEOUT
         try:
-            (result,) = send_request(*request)
+            (result,) = send_request(self.remote, "transact", params, reply_timeout)
         # Retry once, because ovsdb-server disconnects clients when it adds or removes a database.
         except Unreachable:
-            (result,) = send_request(*request)
+            (result,) = send_request(self.remote, "transact", params, reply_timeout)
         return "error" not in result

@@ -19,6 +19,8 @@ The schema is None for an ordinary change. If the schema is set, the transaction
 or is None for a schema conversion that keeps the data (see `server_versions.py`).
 """
 
+_ENTRY_WITHOUT_DATA: Final[Entry] = (None, None)
+
 _REJOIN: Final = "vswitchctl db join --replace"
 
 
@@ -124,7 +126,8 @@ def _current_changes(entries: list[Entry]) -> list[Any]:
     changes: list[Any] = []
     for schema, change in entries:
         if change is not None:
-            if schema is not None:
+            is_entire_database = schema is not None
+            if is_entire_database:
                 changes.clear()
             changes.append(change)
     return changes
@@ -138,9 +141,10 @@ def _read_entries(member: Path) -> list[Entry]:
             entries = {record["prev_index"]: tuple(record["prev_data"])}
         # Raft can overwrite its log, so discard old entries with the same or a higher index.
         elif "index" in record:
+            # The entries are in ascending order, and `popitem` removes the last one.
             while entries and next(reversed(entries)) >= record["index"]:
                 entries.popitem()
-            entries[record["index"]] = tuple(record.get("data", (None, None)))
+            entries[record["index"]] = tuple(record.get("data", _ENTRY_WITHOUT_DATA))
     return list(entries.values())
 
 

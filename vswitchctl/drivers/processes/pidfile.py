@@ -53,7 +53,7 @@ def find_pids(pidfile: Path, program: str) -> list[int]:
 def _matches_command_line(arguments: list[str], program: str, pidfile: Path) -> bool:
     name = arguments[0].rpartition("/")[2]
     if name == program:
-        return bool({f"--pidfile={pidfile}", f"--pid-file={pidfile}"} & set(arguments))
+        return f"--pidfile={pidfile}" in arguments or f"--pid-file={pidfile}" in arguments
     # A Python script or module is the first argument, or the second one after an option such as -m.
     script = arguments[1:3]
     return name.startswith("python") and any(

@@ -58,7 +58,7 @@ WRITE_TIMEOUT: Final = scaled(30.0)
 KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 60, socket.TCP_KEEPINTVL: 10, socket.TCP_KEEPCNT: 6}
 """The connection of a host that has vanished is closed after two minutes."""
 
-_TOKEN: Final = re.compile(rb'[^"{}]*(?:"[^"\\]*(?:\\.[^"\\]*)*"[^"{}]*)*([{}]?)', re.DOTALL)
+_UP_TO_NEXT_BRACE: Final = re.compile(rb'[^"{}]*(?:"[^"\\]*(?:\\.[^"\\]*)*"[^"{}]*)*([{}]?)', re.DOTALL)
 """Skips whole strings and other text, and captures the next brace."""
 
 
@@ -69,17 +69,18 @@ async def read_messages(reader: asyncio.StreamReader) -> AsyncIterator[dict[str,
     depth = 0
     while data := await reader.read(READ_BYTES):
         buffer += data
-        while token := _TOKEN.match(buffer, position):
+        while token := _UP_TO_NEXT_BRACE.match(buffer, position):
             position = token.end()
             brace = token[1]
-            if not brace:
+            if not brace:  # The buffer ends here, or continues with an unfinished string.
                 break
             depth += 1 if brace == b"{" else -1
             if depth <= 0:
                 yield json.loads(buffer[:position])
                 del buffer[:position]
                 position = 0
-        if len(buffer) > MAX_MESSAGE_BYTES or len(buffer) - position > MAX_STRING_BYTES:
+        unfinished_string_bytes = len(buffer) - position
+        if len(buffer) > MAX_MESSAGE_BYTES or unfinished_string_bytes > MAX_STRING_BYTES:
             raise ValueError("a message or one of its strings is too long")
 
 
@@ -88,7 +89,7 @@ def _encode(message: object) -> bytes:
     return json.dumps(message, separators=(",", ":"), allow_nan=False).encode()
 
 
-class _Writer:
+class _WriteConnection:
     """A connection to the relay on which the filter runs one write of a host."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -157,6 +158,7 @@ class _Session:
                 LOG.debug("refused a write of host %s: %s", self._host, details)
                 not_attempted = [None] * (len(operations) - 1)
                 results = [{"error": error, "details": details}, *not_attempted]
+            # The relay echoes the results to the host, which takes them for the reply to its write.
             self._to_relay.write(_encode({"id": request_id, "method": "echo", "params": results}))
         # The host must not take a write with an unknown outcome for a failed one, so it is disconnected.
         except (OSError, ValueError) as error:
@@ -169,7 +171,7 @@ class _Session:
         async with self._turn, asyncio.timeout(WRITE_TIMEOUT):
             if self._to_relay.is_closing():
                 raise ConnectionError("the host has disconnected")
-            with closing(_Writer(*await asyncio.open_unix_connection(self._relay_socket))) as writer:
+            with closing(_WriteConnection(*await asyncio.open_unix_connection(self._relay_socket))) as writer:
                 await check_quotas(self._host, confined, writer.select)
                 return await writer.transact(confined)
 
@@ -243,7 +245,8 @@ class _Server:
             )
             with closing(asyncio.StreamWriter(transport, protocol, from_host, loop)) as to_host:
                 subject = transport.get_extra_info("peercert")["subject"]
-                host = dict(field for fields in subject for field in fields).get("commonName", "")
+                attributes = {key: value for name_part in subject for key, value in name_part}
+                host = attributes.get("commonName", "")
                 await self._join(host, from_host, to_host)
         except OSError as error:
             LOG.debug("a connection has ended: %s", error)
@@ -269,10 +272,10 @@ class _Server:
                 self._keep(task)
 
 
-async def _run(server: _Server, listener: socket.socket, relay: int) -> None:
+async def _run(server: _Server, listener: socket.socket, relay_pidfd: int) -> None:
     """Serve until the relay exits, so that the hosts go to another member at once."""
     accepting = asyncio.create_task(server.accept(listener))
-    asyncio.get_running_loop().add_reader(relay, accepting.cancel)
+    asyncio.get_running_loop().add_reader(relay_pidfd, accepting.cancel)
     with suppress(asyncio.CancelledError):
         await accepting
 
@@ -281,14 +284,14 @@ def main(listener: str, relay_socket: str, relay_pid: str, pki: str, pidfile: st
     """Serve the inherited listening socket in the background, and return when the filter is ready."""
     logs.set_up("INFO", "text")
     server = _Server(relay_socket, Path(pki))
-    relay = pidfd_open(int(relay_pid))
+    relay_pidfd = pidfd_open(int(relay_pid))
     pid = os.fork()
     if pid:
         Path(pidfile).write_text(f"{pid}\n")
         return
     listening = socket.socket(fileno=int(listener))
     listening.setblocking(False)
-    asyncio.run(_run(server, listening, relay))
+    asyncio.run(_run(server, listening, relay_pidfd))
 
 
 if __name__ == "__main__":

@@ -76,6 +76,7 @@ def _confine(host: str, operation: object) -> Operation:
     owner_column = HOST_MAY_WRITE.get(table)
     row = operation.get("row")
     where = operation.get("where")
+    # Two kinds of writes are allowed. Any operation that is not returned below is refused at the end.
     if host and owner_column and kind == "insert" and isinstance(row, dict) and row.get(owner_column) == host:
         limit = QUOTAS[table].row_bytes
         if len(json.dumps(row)) > limit:
@@ -113,17 +114,21 @@ async def _check_addresses(host: str, stored: Iterable[Row], inserted: Iterable[
     """Refuse new addresses beyond the quota. An address that is in use already is never refused."""
     held = _group_addresses(stored)
     for (topology, name), addresses in _group_addresses(inserted).items():
-        kept = held[topology, name]
+        stored_addresses = held[topology, name]
         scope = [["scope", "==", topology]]
         for network in await select("Network", [*scope, ["name", "==", name]], ("subnets", "range")):
-            subnets_and_ranges = _as_list(network["subnets"]), _as_list(network["range"])
-            if not find_exceeded_quota(*subnets_and_ranges, kept, addresses - kept):
+            subnets = _as_list(network["subnets"])
+            ranges = _as_list(network["range"])
+            new_addresses = addresses - stored_addresses
+            if not find_exceeded_quota(subnets, ranges, held=stored_addresses, new=new_addresses):
                 continue
             # Check again without the addresses that other hosts also use.
             where = [["topology", "==", topology], ["network", "==", name], ["host", "!=", host]]
             rows_of_others = await select("Member", where, ("topology", "network", "ip"))
             elsewhere = _group_addresses(rows_of_others)[topology, name]
-            reason = find_exceeded_quota(*subnets_and_ranges, kept - elsewhere, addresses - kept - elsewhere)
+            reason = find_exceeded_quota(
+                subnets, ranges, held=stored_addresses - elsewhere, new=new_addresses - elsewhere
+            )
             # The quota applies only if the topology spans several hosts.
             if reason and len(await select("Topology_Host", scope, ("name",))) > 1:
                 raise Refused(QUOTA_ERROR, reason)
@@ -143,6 +148,7 @@ def _addresses_of(row: Row) -> Iterator[tuple[str, str]]:
     if network:
         yield from ((network, address) for address in str(row.get("ip", "")).split())
         return
+    # A lock on an address has no network, and its `domain` is "TOPOLOGY address NETWORK ADDRESS".
     subject = str(row.get("domain", "")).removeprefix(f"{row.get('topology', '')} ")
     match subject.split(" "):
         case ["address", network, address]:
@@ -153,4 +159,7 @@ def _as_list(value: Any) -> list[str]:
     """Decode the strings of a set, or the values of a map (RFC 7047 section 5.1)."""
     if not isinstance(value, list):
         return [value]
-    return [text for _, text in value[1]] if value[0] == "map" else list(value[1])
+    content = value[1]
+    if value[0] == "map":
+        return [text for _, text in content]
+    return list(content)

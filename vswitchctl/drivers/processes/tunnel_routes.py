@@ -51,10 +51,12 @@ class TunnelRoutes:
         except Unreachable:
             return {}
         by_device = defaultdict[str, set[RouteSpec]](set)
-        matches = (_ROUTE.match(line) or _LOCAL_ROUTE.match(line) for line in lines)
-        for to, bridge, via in (match.groups("") for match in matches if match):
-            by_device[bridge].add(RouteSpec(to, via))
-        return {bridge: frozenset(routes) for bridge, routes in by_device.items()}
+        for line in lines:
+            match = _ROUTE.match(line) or _LOCAL_ROUTE.match(line)
+            if match:
+                to, device, via = match.groups(default="")
+                by_device[device].add(RouteSpec(to, via))
+        return {device: frozenset(routes) for device, routes in by_device.items()}
 
     def apply(self, changes: Sequence[Change]) -> list[Failure]:
         """Add and delete routes until each underlay bridge has its desired routes. Return the failures."""
@@ -67,10 +69,8 @@ class TunnelRoutes:
 
     def _apply(self, change: Change) -> str:
         """Apply the route changes of one bridge. Return an error message, or '' on success."""
-        wanted, observed_routes = (
-            frozenset[RouteSpec]() if spec is None else spec.routes
-            for spec in (change.desired, change.observed)
-        )
+        wanted = frozenset[RouteSpec]() if change.desired is None else change.desired.routes
+        observed_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.routes
         stale = {route.to for route in observed_routes} - {route.to for route in wanted}
         deleting: list[Sequence[str]] = [("ovs/route/del", to) for to in sorted(stale)]
         # If no route is missing, add an existing one again, because an update must end with an addition.
@@ -84,7 +84,10 @@ class TunnelRoutes:
         # Let ovs-vswitchd notice deleted kernel routes before adding new routes.
         # ovs-vswitchd reads kernel changes between control connections (vswitchd/ovs-vswitchd.c).
         # Always open two connections, even if the first only runs the harmless 'version' command.
-        return self._run(deleting or [("version",)]) or self._run(adding)
+        reason = self._run(deleting or [("version",)])
+        if reason:
+            return reason
+        return self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:
         """Run the commands and retry any that fail. Return an error message, or '' on success."""
@@ -102,7 +105,8 @@ class TunnelRoutes:
             if not refused:
                 return ""
             commands = [command for command, _ in refused]
-            (_, *arguments), first_error = refused[0]
+            first_command, first_error = refused[0]
+            arguments = first_command[1:]
             reason = f"{first_error} ({' '.join(arguments)})"
         return reason
 

@@ -26,7 +26,8 @@ def find_tcpdump() -> str:
 
 def extract_error(stderr: bytes) -> str:
     """Return the last line that tcpdump printed, without the name of the program."""
-    return stderr.decode(errors="replace").strip().rpartition("\n")[2].removeprefix("tcpdump: ")
+    _, _, last_line = stderr.decode(errors="replace").strip().rpartition("\n")
+    return last_line.removeprefix("tcpdump: ")
 
 
 def check_filter(expression: str) -> None:

@@ -30,6 +30,7 @@ _NO_ADDRESS: Final = str(IPv4Address(0))
 MAX_SEARCH_PREFIX: Final = 24
 """The prefix length of the largest IPv4 range that is scanned to find a VM's address."""
 
+# The target address is the last field of an unpadded ARP frame.
 _ARP_TARGET: Final = slice(-4, None)
 
 # These positions count from the start of an untagged Ethernet frame (RFC 826, RFC 4861 section 4.4).
@@ -59,8 +60,8 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
     """
     target = ip_interface(address).ip
     if target.version == 4:
-        return _arp_request(mac, tag, mac, _NO_ADDRESS, str(target))
-    return _solicitation(mac, tag, mac, str(target), str(target))
+        return _arp_request(mac, tag, sender_mac=mac, sender=_NO_ADDRESS, target=str(target))
+    return _solicitation(mac, tag, reply_mac=mac, destination=str(target), target=str(target))
 
 
 @function_cache(maxsize=1024)
@@ -76,11 +77,13 @@ def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
         # The solicited-node group and its MAC address end with the last 24 bits of the address.
         suffix = int(interface.ip) & 0xFFFFFF
         group_mac = f"33:33:ff:{suffix.to_bytes(3, 'big').hex(':')}"
-        return (_solicitation(group_mac, tag, PROBE_MAC, str(IPv6Address(_SOLICITED_NODE | suffix)), target),)
-    probe = _arp_request(_BROADCAST, tag, mac, _NO_ADDRESS, target)
+        group = str(IPv6Address(_SOLICITED_NODE | suffix))
+        return (_solicitation(group_mac, tag, reply_mac=PROBE_MAC, destination=group, target=target),)
+    probe = _arp_request(_BROADCAST, tag, sender_mac=mac, sender=_NO_ADDRESS, target=target)
     if interface.network.prefixlen > 30:  # A /31 or /32 has no unused network address.
         return (probe,)
-    return probe, _arp_request(_BROADCAST, tag, PROBE_MAC, str(interface.network.network_address), target)
+    network_address = str(interface.network.network_address)
+    return probe, _arp_request(_BROADCAST, tag, sender_mac=PROBE_MAC, sender=network_address, target=target)
 
 
 def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.drivers.vm_probe import frames
 from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
@@ -52,26 +52,37 @@ class ProbeResult:
     is_complete: bool = True
 
 
+class _AwaitedReply(NamedTuple):
+    """The reply that a target owes over one IP version, from any of its addresses."""
+
+    target_index: int
+    is_ipv6: bool
+
+
 def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeResult:
     """Probe VM interfaces until all of them have replied or the timeout has passed.
 
     A dual-stack interface must reply over both IPv4 and IPv6.
     """
     senders: dict[str, dict[str, str]] = {target.device: {} for target in targets}
-    # Maps (device, IP address) to the number of the target, and to whether the address is IPv6.
-    expected: dict[tuple[str, str], tuple[int, bool]] = {}
-    for number, target in enumerate(targets):
+    # The keys are pairs of a device and an IP address.
+    expected: dict[tuple[str, str], _AwaitedReply] = {}
+    for target_index, target in enumerate(targets):
         for address in target.addresses:
-            expected[target.device, strip_prefix_length(address)] = (number, ":" in address)
+            expected[target.device, strip_prefix_length(address)] = _AwaitedReply(
+                target_index, is_ipv6=":" in address
+            )
     waiting = set(expected.values())
     started = time.monotonic()
     with closing(TapSocket()) as taps:
         for attempt in range(MAX_ATTEMPTS):
-            for position, (number, is_ipv6) in enumerate(sorted(waiting)):
+            for position, (target_index, is_ipv6) in enumerate(sorted(waiting)):
                 search = attempt == _THOROUGH_ATTEMPT and position < MAX_SEARCHES
-                taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
+                target = targets[target_index]
+                taps.send(target.device, _probes(target, is_ipv6, attempt, search))
             # Even if sending the probes was slow, leave at least a tenth of the timeout for the replies.
-            deadline = max(started + timeout * (attempt + 1) / MAX_ATTEMPTS, time.monotonic() + timeout / 10)
+            scheduled_end = started + timeout * (attempt + 1) / MAX_ATTEMPTS
+            deadline = max(scheduled_end, time.monotonic() + timeout / 10)
             for device, frame in taps.receive(deadline):
                 sender = frames.sender_of(frame) if device in senders else None
                 if sender is None:

@@ -42,6 +42,7 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
 
     A rule that is stateless or overrides a specific rule gets no range, as it would allow too much.
     """
+    # The rarely used high ports are grouped by place, service without its port, and peer address.
     single_uses = defaultdict[tuple[Place, Service, str], list[int]](list)
     for (place, service), counts in needs.items():
         port = service.port
@@ -49,7 +50,7 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
             for address, count in counts.items():
                 if count <= MAX_SINGLE_USE:
                     single_uses[place, service._replace(port=None), address].append(port)
-    covered = defaultdict(Counter[str], {need: counts.copy() for need, counts in needs.items()})
+    new_needs = defaultdict(Counter[str], {need: counts.copy() for need, counts in needs.items()})
     widened = set[str]()
     uncovered = set[str]()
     for (place, service, address), ports in single_uses.items():
@@ -57,13 +58,19 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
         ephemeral = [port for port in ports if port >= FIRST_EPHEMERAL_PORT]
         if len(ephemeral) >= MIN_CHANGING_PORTS and place.stateful and not place.overrides:
             for port in ephemeral:
-                count = covered[place, service._replace(port=port)].pop(address)
-                covered[place, service._replace(port=EPHEMERAL_PORTS)][address] += count
+                count = new_needs[place, service._replace(port=port)].pop(address)
+                new_needs[place, service._replace(port=EPHEMERAL_PORTS)][address] += count
             widened.add(traffic)
             if len(ports) - len(ephemeral) >= MIN_CHANGING_PORTS:
                 uncovered.add(traffic)
         elif ephemeral or len(ports) >= MIN_CHANGING_PORTS:
             uncovered.add(traffic)
+    warnings = _build_warnings(widened, uncovered)
+    return CoveredNeeds({need: counts for need, counts in new_needs.items() if counts}, warnings)
+
+
+def _build_warnings(widened: set[str], uncovered: set[str]) -> tuple[WarningView, ...]:
+    """Warn about the traffic that got a port range, and about the traffic that may still need one."""
     warnings = []
     if widened:
         warnings.append(
@@ -85,4 +92,4 @@ def cover_changing_ports(needs: Needs) -> CoveredNeeds:
                 remedy="In that case, replace these ports with the application's port range.",
             )
         )
-    return CoveredNeeds({need: counts for need, counts in covered.items() if counts}, tuple(warnings))
+    return tuple(warnings)

@@ -30,6 +30,7 @@ class PeerNames:
     """The names for the recorded peers of one interface.
 
     Only networks that the interface can reach are searched, because tenants may use the same addresses.
+    An "end" is the key of an interface in `Topology.endpoints`.
     """
 
     def __init__(self, topology: Topology, end: str, addresses: Set[str]) -> None:
@@ -38,19 +39,23 @@ class PeerNames:
         own_network = topology.endpoints()[end].network
         router = topology.routers.get(router_of(topology).get(own_network, ""))
         self._networks = tuple(dict.fromkeys((own_network, *(router.networks if router else ()))))
-        self._parsed = {ip_address(address): address for address in addresses}
-        self._addresses: dict[str, set[str]] = {}
+        self._text_of_ip = {ip_address(address): address for address in addresses}
+        self._addresses_of_end: dict[str, set[str]] = {}
         owners = defaultdict[str, list[str]](list)
         for name, interface in topology.endpoints().items():
             if interface.network in self._networks:
                 declared = (ip_interface(text).ip for text in interface.ip)
-                self._addresses[name] = {self._parsed[ip] for ip in declared if ip in self._parsed}
-                for address in self._addresses[name]:
+                self._addresses_of_end[name] = {
+                    self._text_of_ip[ip] for ip in declared if ip in self._text_of_ip
+                }
+                for address in self._addresses_of_end[name]:
                     owners[address].append(name)
-        self._names = {
+        self._name_of_address = {
             address: self._reference(ends[0]) for address, ends in owners.items() if len(ends) == 1
         }
-        self._sets = sorted(self._find_sets(), key=lambda named: len(named.members), reverse=True)
+        self._sets_largest_first = sorted(
+            self._find_sets(), key=lambda named: len(named.members), reverse=True
+        )
         self._network_of: dict[str, str] = {}
         for name in self._networks:
             for subnet in topology.networks[name].subnets:
@@ -58,7 +63,7 @@ class PeerNames:
 
     def name(self, address: str) -> str:
         """Return the interface that has the address, as a rule would name it, or ''."""
-        return self._names.get(address, "")
+        return self._name_of_address.get(address, "")
 
     def cover(self, addresses: Set[str], *, wide: bool) -> dict[str, Peer]:
         """Choose a rule's peer for each address that has used a service.
@@ -72,7 +77,7 @@ class PeerNames:
                 ip: Peer() if has_outside_address else Peer(network=self._network_of[ip]) for ip in addresses
             }
         peers: dict[str, Peer] = {}
-        for peer, members in self._sets:
+        for peer, members in self._sets_largest_first:
             if all(member & addresses for member in members):
                 covered = set[str]().union(*members) & addresses
                 peers = dict.fromkeys(covered, peer) | peers  # An earlier, larger set keeps its addresses.
@@ -94,10 +99,10 @@ class PeerNames:
 
     def _addresses_in(self, subnet: str) -> set[str]:
         network = ip_network(subnet)
-        return {text for address, text in self._parsed.items() if address in network}
+        return {text for address, text in self._text_of_ip.items() if address in network}
 
     def _members(self, ends: tuple[str, ...]) -> list[set[str]]:
-        return [self._addresses.get(end, set()) for end in ends if end != self._own_end]
+        return [self._addresses_of_end.get(end, set()) for end in ends if end != self._own_end]
 
     def _find_sets(self) -> Iterator[_NamedSet]:
         topology = self._topology

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, Unreachable, VswitchctlError
@@ -39,6 +39,21 @@ COLLECT_INTERVAL: Final = 5.0
 
 ABSENT_VM_TIMEOUT: Final = 7 * 24 * 3600.0
 """The seconds for which a host keeps the record of a VM that has left its network, and may join it again."""
+
+
+class _AuditedInterface(NamedTuple):
+    holder: Holder
+    is_joined: bool
+
+
+def _audited_by_mark(intent: Intent) -> dict[int, _AuditedInterface]:
+    audited = {}
+    for name, stored in intent.items():
+        for end in audited_interfaces(stored.topology):
+            holder = holder_of(stored.topology, Section.INTERFACES.id(end))
+            is_joined = isinstance(stored.topology.interface(end), JoinedInterface)
+            audited[record_cookie(name, end)] = _AuditedInterface(holder, is_joined)
+    return audited
 
 
 def _auditing_bridges(last_pass: Pass) -> set[str]:
@@ -74,6 +89,7 @@ class Recorder(Worker, Watcher):
 
     @cached_property
     def _records(self) -> dict[int, Record]:
+        """Return the records by their mark, which is the cookie of their learned flows."""
         records = self._files.load()
         self._bridges.update(bridge for record in records.values() for bridge in record.readings)
         return records
@@ -133,17 +149,12 @@ class Recorder(Worker, Watcher):
         self._bridges |= auditing
         if not self._records and not self._bridges:
             return
-        intent, waiting = read_with_unconfirmed(self._store.read, self._store.unconfirmed)
+        intent, unconfirmed = read_with_unconfirmed(self._store.read, self._store.unconfirmed)
         if topology in intent and topology not in last_pass.outcomes:
             raise Unreachable(f"the daemon has not applied topology '{topology}' yet", "try again later")
         self._forget_former_holders(intent)
-        self._forget_ended_audits(intent, {change.topology for change in waiting})
-        audited = {}
-        for name, stored in intent.items():
-            for end in audited_interfaces(stored.topology):
-                holder = holder_of(stored.topology, Section.INTERFACES.id(end))
-                is_joined = isinstance(stored.topology.interface(end), JoinedInterface)
-                audited[record_cookie(name, end)] = holder, is_joined
+        self._forget_ended_audits(intent, {change.topology for change in unconfirmed})
+        audited = _audited_by_mark(intent)
         # Forget deleted bridges, but only once the reconcile loop has applied every topology.
         if intent.keys() <= last_pass.outcomes.keys():
             self._bridges &= bridges.keys()
@@ -155,6 +166,9 @@ class Recorder(Worker, Watcher):
             has_entries = self._collect_bridge(bridge, audited, snapshot.holders)
             if not has_entries and bridge not in auditing:
                 self._bridges.discard(bridge)
+        self._save_changed_records(intent)
+
+    def _save_changed_records(self, intent: Intent) -> None:
         for mark in tuple(self._unsaved):
             record = self._records.get(mark)
             if record is not None:
@@ -191,7 +205,7 @@ class Recorder(Worker, Watcher):
                 self._unsaved.add(mark)
 
     def _collect_bridge(
-        self, bridge: str, audited: Mapping[int, tuple[Holder, bool]], installed: InstalledHolders
+        self, bridge: str, audited: Mapping[int, _AuditedInterface], installed: InstalledHolders
     ) -> bool:
         """Add a bridge's entries to the records, and return whether the bridge had any entries."""
         requested = time.time()
