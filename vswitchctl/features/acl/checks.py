@@ -53,7 +53,8 @@ def _check_group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
         if tenant is not None:
             tenants.setdefault(tenant, end)
     if len(tenants) > 1:
-        (first, first_end), (second, second_end) = list(tenants.items())[:2]
+        first, second, *_ = tenants
+        first_end, second_end = tenants[first], tenants[second]
         message = (
             f"the group mixes tenants: member '{first_end}' belongs to tenant '{first}', but member "
             f"'{second_end}' belongs to tenant '{second}'"
@@ -119,7 +120,8 @@ def _check_peer(subject: Subject, rule: Rule, where: Path) -> Iterator[Issue]:
         elif kind == "portgroup":
             yield from portgroup_issues(subject, name, (*where, kind))
         elif kind not in ("cidr", "dns", "outside"):
-            yield from subject.unknown(f"{kind}s", name, (*where, kind))
+            section = f"{kind}s"  # The section is either 'networks' or 'groups'.
+            yield from subject.unknown(section, name, (*where, kind))
     if rule.peer.network is not None:
         network = subject.network(rule.peer.network)
         if network is not None and not network.subnets:
@@ -169,7 +171,8 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
         if next(issues, None) is not None:
             invalid_keys.add(_acl_check_key(placed.node, placed.interface))
     if invalid_keys:
-        for placed in placed_interfaces(nodes, lambda node, nic: _acl_check_key(node, nic) in invalid_keys):
+        invalid = placed_interfaces(nodes, lambda node, nic: _acl_check_key(node, nic) in invalid_keys)
+        for placed in invalid:
             yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
     yield from _check_linux_bridges(subject)
 
@@ -223,8 +226,8 @@ def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]])
             network = placed.interface.network
             acls = placed.interface.acls
             has_names = not names_by_acl(subject.topology).keys().isdisjoint(acls)
-            place = ("network", network) if has_names else subject.routers.get(network)
-            users.setdefault((placed.node.tenant, place, acls), placed)
+            network_or_router = ("network", network) if has_names else subject.routers.get(network)
+            users.setdefault((placed.node.tenant, network_or_router, acls), placed)
     for placed in users.values():
         yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
 
@@ -301,11 +304,11 @@ def check_routed_peers(subject: Subject) -> Iterator[Issue]:
         for number, rule in enumerate(acl):
             if rule.peer in valid_peers:
                 continue
-            valid_peers.add(rule.peer)
+            is_valid = True
             for end in peer_ends(subject.topology, rule.peer):
                 interface = subject.topology.interface(end)
                 if interface is not None and not interface.ip and interface.network in routers:
-                    valid_peers.discard(rule.peer)
+                    is_valid = False
                     message = (
                         f"the rule cannot match routed packets of endpoint '{end}', because the endpoint "
                         "has no declared IP address. The rule can match only the endpoint's MAC address, "
@@ -314,6 +317,8 @@ def check_routed_peers(subject: Subject) -> Iterator[Issue]:
                     )
                     key = "from" if rule.direction == "in" else "to"
                     yield Issue(("acls", name, number, key), message, f"add 'ip' to endpoint '{end}'")
+            if is_valid:
+                valid_peers.add(rule.peer)
 
 
 def _check_linux_bridges(subject: Subject) -> Iterator[Issue]:

@@ -74,7 +74,8 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
     action = topology.acls[acl][position].action
     earlier_actions = {rule: topology.acls[rule.acl][rule.position].action for rule in hidden.hidden_by}
     # Both ways to block a packet, to deny and to reject it, count as the opposite of allowing it.
-    opposite = {rule for rule, other in earlier_actions.items() if (other == "allow") != (action == "allow")}
+    allows = action == "allow"
+    opposite = {rule for rule, other in earlier_actions.items() if (other == "allow") != allows}
     subject = _list_earlier_rules(topology, sources, hidden, opposite)
     is_in_own_acl = all(rule.acl == acl for rule in hidden.hidden_by)
     if is_in_own_acl:

@@ -130,14 +130,15 @@ class AclSets:
             self._peers = {}
         conjunctions = HashedNumberAllocator()
         sets = dict[Names, _CachedSet]()
-        for names, number in numbers.items():
+        for names, set_id in numbers.items():
             rule_places = tuple(tuple(rule_sequence_numbers(topology.acls, places, name)) for name in names)
-            inputs = _SetInputs(number, rule_places, acls=tuple(topology.acls[name] for name in names))
+            inputs = _SetInputs(set_id, rule_places, acls=tuple(topology.acls[name] for name in names))
             cached = self._sets.get(names)
             if (
                 cached is None
                 or not cached.is_valid(inputs, topology)
                 or (layout_changed and self._has_outdated_peers(topology, cached))
+                # This test comes last, because it also reserves the cached conjunction IDs if they are free.
                 or not conjunctions.take(cached.conjunctions)
             ):
                 cached = self._compile_set(topology, names, inputs, conjunctions)
@@ -168,17 +169,17 @@ class AclSets:
         groups = dict[str, Group | None]()
         conjunction_ids = set[int]()
         is_collision_free = True
-        for rank, (name, numbers) in enumerate(zip(names, inputs.rule_places, strict=True)):
-            for rule, place in zip(topology.acls[name], numbers, strict=True):
-                number = conjunctions.of(*names, name, place)
-                conjunction_ids.add(number)
-                is_collision_free &= number == hash32(*names, name, place)
+        for rank, (name, places) in enumerate(zip(names, inputs.rule_places, strict=True)):
+            for rule, place in zip(topology.acls[name], places, strict=True):
+                conjunction = conjunctions.of(*names, name, place)
+                conjunction_ids.add(conjunction)
+                if conjunction != hash32(*names, name, place):  # The hash was already in use.
+                    is_collision_free = False
                 peers = self._terms(topology, rule)
                 cached = previous.rules.get((name, place)) if previous is not None else None
-                if cached is None or not cached.is_valid(rule, peers, number):
-                    cached = _CachedRule(
-                        rule, _compile_rule(topology, name, rank, place, rule, peers, number)
-                    )
+                if cached is None or not cached.is_valid(rule, peers, conjunction):
+                    compiled = _compile_rule(topology, name, rank, place, rule, peers, conjunction)
+                    cached = _CachedRule(rule, compiled)
                 rules[name, place] = cached
                 if rule.peer.group is not None:
                     groups[rule.peer.group] = topology.groups.get(rule.peer.group)
@@ -216,7 +217,7 @@ class AclSets:
 
 def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:
     """Return the compiled rules of a single ACL. The topology must be valid."""
-    (acl_set,) = AclSets()(topology, {(acl,): 0})
+    (acl_set,) = AclSets()(topology, numbers={(acl,): 0})  # The ID of the set is not used.
     return iter(acl_set.rules)
 
 

@@ -53,7 +53,8 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     flows = 0
     has_conjunction = False
     for family in rule.families_apart:
-        peers = 1 if rule.peers is None else sum(peer_families[version] for version in {0, family})
+        versions = {0, family}  # Addresses of the type 0 count for both IP versions.
+        peers = 1 if rule.peers is None else sum(peer_families[version] for version in versions)
         ports = len(rule.ports) if rule.ports else 1
         if rule.dns_names:
             flows += ports  # These flows look up the names.
@@ -72,16 +73,16 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
     chosen = topology.acls if names is None else names
     # Compile and count the addresses of a group only once, because many rules may use one large group.
     compile_sets = AclSets()
-    families = dict[tuple[Peer, bool], Counter[int]]()
+    families_by_peer = dict[tuple[Peer, bool], Counter[int]]()
     costs = []
     for name in chosen:
-        (acl_set,) = compile_sets(topology, {(name,): 0})
+        (acl_set,) = compile_sets(topology, numbers={(name,): 0})  # The ID of the set affects no count.
         flows = []
         for declared, rule in zip(topology.acls[name], acl_set.rules, strict=True):
             cache_key = declared.peer, rule.allow
-            if cache_key not in families:
-                families[cache_key] = Counter(term.version for term in rule.peers or ())
-            flows.append(rule_cost(rule, families[cache_key]))
+            if cache_key not in families_by_peer:
+                families_by_peer[cache_key] = Counter(term.version for term in rule.peers or ())
+            flows.append(rule_cost(rule, families_by_peer[cache_key]))
         costs.append(AclCost(name, tuple(flows)))
     return tuple(costs)
 
@@ -93,7 +94,7 @@ def check_acl_costs(costs: Iterable[AclCost], place: Callable[[Path], Place]) ->
     """
     for cost in costs:
         if cost.flows > MAX_FLOWS_PER_ACL:
-            largest = max(range(len(cost.rules)), key=cost.rules.__getitem__)
+            largest = cost.rules.index(max(cost.rules))
             path: Path = ("acls", cost.name)
             acl_place = place(path)
             rule_place = place((*path, largest))
@@ -157,10 +158,10 @@ _BUDGET = EntityBudget(
 )
 
 _LIMIT = FlowLimit(
-    MAX_ACL_FLOWS,
-    _measure_acls,
-    "the ACLs of this topology need {amount} flows on one host, and the limit is {limit}",
-    (
+    maximum=MAX_ACL_FLOWS,
+    measure=_measure_acls,
+    message="the ACLs of this topology need {amount} flows on one host, and the limit is {limit}",
+    remedy=(
         "use subnets in the rules of this ACL, which needs more flows than any other ACL. "
         "Alternatively, give your interfaces identical lists of ACLs, because interfaces with "
         "identical lists share their flows"

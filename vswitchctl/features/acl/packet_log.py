@@ -100,10 +100,10 @@ class AclLog:
         if logged is not None and logged.rule.log is not None:
             now = self._clock()
             holder = self._holder(logged, packet)
-            rate = self._rates.setdefault((packet.cookie, packet.share, holder.tenant), _TokenBucket(now))
-            if rate.allows(logged.rule.log.rate, now):
-                self._write(logged, holder, packet, rate.left_out)
-                rate.left_out = 0
+            bucket = self._rates.setdefault((packet.cookie, packet.share, holder.tenant), _TokenBucket(now))
+            if bucket.allows(logged.rule.log.rate, now):
+                self._write(logged, holder, packet, bucket.left_out)
+                bucket.left_out = 0
         return ()
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
@@ -117,7 +117,7 @@ class AclLog:
         lines = (_line_from_event(event) for event in self.journal.of_acls())
         return tuple(line for line in lines if line.number > after)
 
-    def _rule(self, number: int) -> _LoggingRule | None:
+    def _rule(self, cookie: int) -> _LoggingRule | None:
         """Return the ACL rule with this cookie. Use the cached rules if the database cannot be read."""
         try:
             intent = self._read()
@@ -128,7 +128,7 @@ class AclLog:
                 self._rules = _logged_rules(intent)
                 self._intent = intent
                 self._rates = {key: rate for key, rate in self._rates.items() if key[0] in self._rules}
-        return self._rules.get(number)
+        return self._rules.get(cookie)
 
     def _holder(self, logged: _LoggingRule, packet: PacketIn) -> Holder:
         """Return the interface whose ACL a packet has matched, or NO_HOLDER if it is unknown."""

@@ -43,9 +43,9 @@ _ASYMMETRIC_PATH_REMEDY = (
 )
 """The fix to suggest if asymmetric routing hides one direction of a connection from conntrack."""
 _REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
-_REJECTS = re.compile(
-    rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
-)
+_REJECT_IN_USERDATA = rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b"
+_REJECT_IN_REGISTER = rf"{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
+_REJECTS = re.compile(f"{_REJECT_IN_USERDATA}|{_REJECT_IN_REGISTER}")
 """This pattern matches the packet-in action with which an ACL rejects a packet.
 
 The pattern does not match packet-in actions that only log the packet.
@@ -82,8 +82,12 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
 def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     kind: StageKind = "inbound-acl" if inbound else "outbound-acl"
     rule_steps = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
-    # The deciding step is the drop, or else the last lookup of rules, or else the last step of all.
-    number = context.dropping_step if context.dropping_step in steps else (rule_steps or steps)[-1]
+    if context.dropping_step in steps:
+        number = context.dropping_step
+    elif rule_steps:
+        number = rule_steps[-1]
+    else:
+        number = steps[-1]
     cause = context.cause(number)
     is_dropped = number == context.dropping_step
     if is_dropped and is_blocked(context.walk.steps[number].cookie):
@@ -96,15 +100,18 @@ def _verdict_stage(context: Context, steps: list[int], end: str, *, inbound: boo
             return context.stage_at(kind, number, f"{verdict} by rule {rule} of ACL {acl} on {end}", cause)
     interface = context.topology.interface(end)
     if not rule_steps and not is_dropped:
+        # The priority is 0 if the packet has matched only the default flow of the table.
         is_exempt = interface is not None and interface.acls and context.walk.steps[number].priority
         text = f"the ACLs of {end} do not apply to this kind of packet" if is_exempt else f"no ACL on {end}"
         return context.stage_at(kind, number, text)
-    owner = Owner(context.topology.name, Section.INTERFACES.id(end)), 0  # The rule number 0 means no rule.
+    interface_cause = Owner(context.topology.name, Section.INTERFACES.id(end)), 0  # Rule 0 means no rule.
     if not rule_steps:
         text = f"blocked: the ACLs of {end} allow only IP and ARP"
     else:
         text = _explain_implicit_verdict(context, number, end, "inbound" if inbound else "outbound")
-    return context.stage_at(kind, number, text + (context.line(owner) if is_dropped else ""), owner)
+    if is_dropped:
+        text += context.line(interface_cause)
+    return context.stage_at(kind, number, text, interface_cause)
 
 
 def _is_unmatched(step: TraceStep) -> bool:
@@ -115,7 +122,9 @@ def _is_unmatched(step: TraceStep) -> bool:
 def _explain_implicit_verdict(context: Context, number: int, end: str, direction: str) -> str:
     """Explain an ACL verdict that results from the default policy or the connection state."""
     step = context.walk.steps[number]
-    names = context.names(number).sets.get(context.walk.register(ACL_SET, number), "").split(" + ")
+    set_names = context.names(number).sets
+    set_id = context.walk.register(ACL_SET, number)
+    names = set_names.get(set_id, "").split(" + ")
     acls = f"ACL {' or '.join(names)} on {end}" if any(names) else f"the ACLs of {end}"
     states = set(re.findall(r"\+(\w+)", step.match))  # "ct_state=-new+rel+trk" gives rel and trk.
     if number == context.dropping_step:
@@ -127,11 +136,11 @@ def _explain_implicit_verdict(context: Context, number: int, end: str, direction
             f"blocked on endpoint {end}: the ACLs no longer allow the connection that the packet belongs to"
         )
     matches_only_acl_set = re.fullmatch(rf"{ACL_SET.field.name}=\w+", step.match) is not None
-    if "inv" not in states and not matches_only_acl_set:
-        if "rel" in states:
-            return f"allowed on {end}, because the packet is related to an allowed connection"
-        return f"allowed on {end}, because the packet belongs to an allowed connection"
-    return f"the packet is allowed, because there is no {direction} rule in {acls}"
+    if "inv" in states or matches_only_acl_set:
+        return f"the packet is allowed, because there is no {direction} rule in {acls}"
+    if "rel" in states:
+        return f"allowed on {end}, because the packet is related to an allowed connection"
+    return f"allowed on {end}, because the packet belongs to an allowed connection"
 
 
 def _explain_drop(drop: Drop) -> Decision:
@@ -175,7 +184,8 @@ def _explain_drop_without_rule(drop: Drop, step: TraceStep, earlier_steps: Seque
     conntrack_steps = [index for index in earlier_steps if walk.steps[index].table in CT_TABLES]
     conntrack_origin = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
     interface_origin = conntrack_origin or origins.names.guarded(step.bridge, walk.zone)
-    end, line = step.bridge, ""
+    end = step.bridge  # The message names the bridge if the interface is unknown.
+    line = ""
     if interface_origin:
         interface_owner, _ = interface_origin
         end = split_entity(interface_owner.entity).name

@@ -23,6 +23,9 @@ from vswitchctl.runtime.time_scale import scaled
 NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 """A bond member has this many seconds to find its LACP partner. IEEE 802.1AX's short timeout is 3 s."""
 
+_LONG_AGO: Final = -inf
+"""This start time marks a member that has found its partner, so that its grace period is over."""
+
 
 class LacpNegotiations(Watcher):
     """Records when each bond member's link came up, so that health checks can wait for LACP.
@@ -54,12 +57,11 @@ class LacpNegotiations(Watcher):
             up_since = {}
             for key, bond in bonds.items():
                 for member in bond.members:
-                    if not member.up or member.partner is None:
+                    uses_lacp = member.partner is not None
+                    if not member.up or not uses_lacp:
                         continue
                     if member.partner:
-                        up_since[
-                            key, member.name
-                        ] = -inf  # The member has a partner, so its grace period is over.
+                        up_since[key, member.name] = _LONG_AGO
                     else:
                         up_since[key, member.name] = self._up_since.get((key, member.name), now)
             self._up_since = up_since
@@ -82,7 +84,7 @@ def judge_bond(
     bond_name = f"{uplink.name} of {describe_place(uplink.place)}"
     failed = {name: state for name, state in states.items() if state is not LinkState.UP}
     without_partner = [name for name in (bond.without_partner if bond else ()) if name not in failed]
-    refused = ", ".join(name for name in without_partner if name not in negotiating)
+    refused_names = ", ".join(name for name in without_partner if name not in negotiating)
     if failed:
         details = ", and ".join(f"{name} {state.value}" for name, state in failed.items())
         name, state = next(iter(failed.items()))
@@ -91,17 +93,17 @@ def judge_bond(
             reason = f"bond {bond_name} has no working member: {details}"
             return view(health=Health.DOWN, reason=reason, blocks=uplink_blocks(uplink))
         sentences = [f"bond {bond_name} has lost a member: {details}"]
-        if refused:
-            sentences.append(f"The physical switch does not negotiate LACP on {refused}")
+        if refused_names:
+            sentences.append(f"The physical switch does not negotiate LACP on {refused_names}")
         return view(health=Health.DEGRADED, reason=". ".join(sentences))
-    if refused:
+    if refused_names:
         # A bond without an LACP partner works as active-backup (lacp-fallback-ab, ovs-vswitchd.conf.db(5)).
         is_backup = len(without_partner) == len(states)
         effect = "only one member carries traffic" if is_backup else "the bond has lost capacity"
         return view(
             health=Health.DEGRADED,
             reason=(
-                f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so "
+                f"bond {bond_name} receives no LACP packets from the physical switch on {refused_names}, so "
                 f"{effect}"
             ),
             remedy=f"{LACP_REMEDY[0].upper()}{LACP_REMEDY[1:]}.",

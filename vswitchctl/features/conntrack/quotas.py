@@ -63,18 +63,20 @@ def calculate_zone_limits(
     count against the tenant's quota, so filling one interface after another does not bypass the quota.
     """
     zones = group_by_tenant(tenants)
-    if len(zones) < 2 or table < INTERFACE_DIVISOR:
+    is_too_small = table < INTERFACE_DIVISOR  # An interface would get no entry at all.
+    if len(zones) < 2 or is_too_small:
         return {}
+    tenant_quota = table // TENANT_DIVISOR
+    interface_quota = table // INTERFACE_DIVISOR
     limits = {}
     for tenant_zones in zones.values():
-        reserved = max(1, table // TENANT_DIVISOR // 2 // len(tenant_zones))  # The limit 0 would mean none.
-        allocated = {zone: max(reserved, used.get(zone, 0)) for zone in tenant_zones}
-        free = max(0, table // TENANT_DIVISOR - sum(allocated.values()))
-        base = min(MAX_BASE_WEIGHT, max(1, reserved // BASE_WEIGHT_DIVISOR))
-        weights = {zone: max(used.get(zone, 0), earlier.get(zone, 0)) + base for zone in tenant_zones}
-        total = sum(weights.values())
-        limits.update({zone: allocated[zone] + free * weights[zone] // total for zone in tenant_zones})
-    return {
-        zone: min(table // (TENANT_DIVISOR if zone in routers else INTERFACE_DIVISOR), limit)
-        for zone, limit in limits.items()
-    }
+        equal_share = max(1, tenant_quota // 2 // len(tenant_zones))  # The limit 0 would mean no limit.
+        allocated = {zone: max(equal_share, used.get(zone, 0)) for zone in tenant_zones}
+        spare = max(0, tenant_quota - sum(allocated.values()))
+        base_weight = min(MAX_BASE_WEIGHT, max(1, equal_share // BASE_WEIGHT_DIVISOR))
+        weights = {zone: max(used.get(zone, 0), earlier.get(zone, 0)) + base_weight for zone in tenant_zones}
+        total_weight = sum(weights.values())
+        for zone in tenant_zones:
+            maximum = tenant_quota if zone in routers else interface_quota
+            limits[zone] = min(maximum, allocated[zone] + spare * weights[zone] // total_weight)
+    return limits

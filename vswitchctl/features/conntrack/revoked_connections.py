@@ -113,16 +113,16 @@ def find_revoked_connections(
     `ends` maps each conntrack zone to the name of its interface.
     """
     # Evaluate the ACLs lazily, because most changes affect no open connection.
-    rulings_of = cache(partial(Rulings, topology))
-    closed = cache(lambda: subnets(closed_subnets(topology)))
-    name_bits = cache(lambda: _bits_by_name_number(rulings_of()))
+    get_rulings = cache(partial(Rulings, topology))
+    get_closed_subnets = cache(lambda: subnets(closed_subnets(topology)))
+    get_name_bits = cache(lambda: _bits_by_name_number(get_rulings()))
 
     def may_be_allowed(interface: Interface, connection: Connection) -> bool:
         """Check whether the rules would let the connection begin, or its control connection if it has one.
 
         An entry has no MAC addresses, so it counts as allowed if it is allowed for any peer that it may have.
         """
-        rulings = rulings_of()
+        rulings = get_rulings()
         opening = connection.parent or connection.original
         direction = "out" if connection.mark & FROM_PORT else "in"
         if not rulings.policy.filter(interface.acls, direction).entries:
@@ -131,8 +131,8 @@ def find_revoked_connections(
         address = parse_address(peer)
         # Each bit stands for a peer of the rules that the address alone does not reveal, such as a DNS name.
         bits = rulings.link_local_bits(interface.network, peer)
-        if connection.labels and address not in closed():
-            bits |= name_bits().get(number_in_label(connection.labels), 0)
+        if connection.labels and address not in get_closed_subnets():
+            bits |= get_name_bits().get(number_in_label(connection.labels), 0)
         protocol = protocol_number(connection.protocol) or 0
         port = opening.destination_port
         if protocol in (ICMP, ICMPV6):
@@ -150,8 +150,8 @@ def find_revoked_connections(
         end = ends.get(connection.zone)
         interface = None if end is None else topology.interface(end)
         # A blocked FTP or TFTP connection is checked again, because its data connections lack the mark.
-        is_blocked = connection.mark & (ENDED | ASKED) and not connection.has_helper
-        if interface is not None and not is_blocked and not may_be_allowed(interface, connection.opened):
+        stays_blocked = connection.mark & (ENDED | ASKED) and not connection.has_helper
+        if interface is not None and not stays_blocked and not may_be_allowed(interface, connection.opened):
             yield connection
 
 
@@ -223,7 +223,8 @@ class RevokedConnections(Worker, Watcher):
             for _ in range(MAX_SEARCHES):
                 entries = dump_connections(zones, datapath, self._appctl, parents=True)
                 revoked = list(find_revoked_connections(stored.topology, zones, entries))
-                for zone, group in groupby(sorted(revoked, key=attrgetter("zone")), attrgetter("zone")):
+                by_zone = sorted(revoked, key=attrgetter("zone"))
+                for zone, group in groupby(by_zone, key=attrgetter("zone")):
                     connections = list(group)
                     table.block(zone, connections)
                     LOG.info(
@@ -236,9 +237,11 @@ class RevokedConnections(Worker, Watcher):
                     break
 
     def _end_translated(self, stored: Stored, before: Topology | None) -> None:
-        routers = {}
+        """End the connections whose NAT translation the topology no longer allows."""
+        routers = {}  # This maps each conntrack zone to the name and the NAT rules of its router.
         for name, translations in changed_translations(before, stored.topology):
-            routers[stored.zones[Section.ROUTERS.id(name)]] = name, translations
+            zone = stored.zones[Section.ROUTERS.id(name)]
+            routers[zone] = name, translations
         if not routers or not nodes_at(stored, self._loop.host):
             return
         bridges = self._loop.snapshot().last_pass.desired.ovs.bridges

@@ -64,6 +64,10 @@ class StandingLimits:
     def leave(self, owners: Mapping[int, Holder]) -> None:
         """Prepare the limits for a time without the daemon."""
 
+    def _remove_limits(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
+        """Remove all limits. Like `_divide`, this stores the current counts in `_counts`."""
+        return self._divide(0, owners, earlier={})
+
     def _divide(
         self, entries: int, owners: Mapping[int, Holder], earlier: Mapping[int, int]
     ) -> dict[int, ZoneCount]:
@@ -76,7 +80,8 @@ class StandingLimits:
         usage = {zone: count.used for zone, count in counts.items()}
         router_zones = {zone for zone, holder in owners.items() if Section.ROUTERS.has(holder.owner.entity)}
         new_limits = calculate_zone_limits(entries, _tenants(owners), usage, router_zones, earlier)
-        self._replace_limits({zone: count.most for zone, count in counts.items() if count.most}, new_limits)
+        old_limits = {zone: count.most for zone, count in counts.items() if count.most}
+        self._replace_limits(old_limits, new_limits)
         return {
             zone: count._replace(most=new_limits[zone])
             for zone, count in counts.items()
@@ -95,7 +100,7 @@ class NoLimits(StandingLimits):
     """Removes the limits that an earlier daemon has set."""
 
     def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
-        return self._divide(0, owners, earlier={})
+        return self._remove_limits(owners)
 
 
 class LimitsOnDemand(StandingLimits):
@@ -113,7 +118,7 @@ class LimitsOnDemand(StandingLimits):
         # This has the connection count of each zone at the time when the limits began.
         self._counts_at_start: Mapping[int, int] = {}
         # This has the counts that the kernel still reports after the limits have ended.
-        self._shrinking: dict[int, int] = {}
+        self._leftover_counts: dict[int, int] = {}
         self._next_census = 0.0
 
     def update(self, owners: Mapping[int, Holder]) -> dict[int, ZoneCount]:
@@ -122,10 +127,10 @@ class LimitsOnDemand(StandingLimits):
         self._is_shared = table > 0 and _has_several_tenants(owners)
         threshold = RELIEVED if self._is_crowded else CROWDED
         if not self._is_shared or total < table * threshold:
-            self._divide(0, owners, earlier={})
+            self._remove_limits(owners)
             self._is_crowded = False
             self._counts_at_start = {}
-            self._shrinking = {zone: count.used for zone, count in self._counts.items() if count.used}
+            self._leftover_counts = {zone: count.used for zone, count in self._counts.items() if count.used}
             return {}
         if not self._is_crowded:
             self._begin(table, owners)
@@ -163,9 +168,9 @@ class LimitsOnDemand(StandingLimits):
 
         They would count against the next limit. Each query removes only a few (nf_conncount_gc_list).
         """
-        counts = self._limits.read(self._shrinking)
-        self._shrinking = {
-            zone: count.used for zone, count in counts.items() if 0 < count.used < self._shrinking[zone]
+        counts = self._limits.read(self._leftover_counts)
+        self._leftover_counts = {
+            zone: count.used for zone, count in counts.items() if 0 < count.used < self._leftover_counts[zone]
         }
 
     def _take_back(self, table: int, owners: Mapping[int, Holder]) -> None:

@@ -118,7 +118,7 @@ class ConnectionService:
         the connections cannot be read.
         """
         matches = sorted(self._find_connections(self._names(), query), key=_sort_key)
-        return tuple(connection_view(user, match.opened) for _, user, match in matches)
+        return tuple(connection_view(user, connection.opened) for _, user, connection in matches)
 
     def flush(self, query: ConnectionQuery) -> FlushView:
         """Delete the connections that match a query.
@@ -145,12 +145,14 @@ class ConnectionService:
             for bridge in bridges.values():
                 self._openflow.flush_zones(bridge, zones)
         by_datapath: dict[str, list[Connection]] = defaultdict(list)
-        for datapath, _, match in matches:
-            if match.endable and match.zone not in zones:
-                by_datapath[datapath].append(match)
+        for datapath, _, connection in matches:
+            if connection.endable and connection.zone not in zones:
+                by_datapath[datapath].append(connection)
         for datapath, connections in by_datapath.items():
             self._openflow.flush_connections(bridges[datapath], connections)
-        flushed = sum(map(len, by_datapath.values())) + sum(match.zone in zones for _, _, match in matches)
+        flushed_individually = sum(len(connections) for connections in by_datapath.values())
+        flushed_with_zone = sum(connection.zone in zones for _, _, connection in matches)
+        flushed = flushed_individually + flushed_with_zone
         remaining = len(matches) - flushed
         reason = (
             "Open vSwitch cannot flush these connections individually. Wait until the connections time "
@@ -192,5 +194,6 @@ def _topologies_by_datapath(names: HostNames) -> dict[str, set[str]]:
 
 def _sort_key(match: InterfaceConnection) -> tuple[object, ...]:
     _, user, connection = match
-    without_counters = connection.original[:5]
+    ends = connection.original
+    without_counters = ends.source, ends.destination, ends.source_port, ends.destination_port, ends.icmp
     return user.stored.topology.name, user.end, connection.protocol, tuple(map(str, without_counters))

@@ -103,7 +103,7 @@ def check_names_and_addresses(subject: Subject) -> Iterator[Issue]:
         network = subject.network(placed.interface.network)
         if network is None or network.dhcp is None:
             continue
-        node = str(placed.path[1])
+        node = str(placed.path[1])  # The path is ('nodes', NODE, 'interfaces', INTERFACE).
         holder = holders.setdefault((placed.interface.network, host_name(node)), node)
         if holder != node:
             message = (

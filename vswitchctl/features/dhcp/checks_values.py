@@ -59,7 +59,8 @@ def unservable(subject: Subject) -> Iterator[Issue]:
 @derived("networks", "routers")
 def _check_networks(topology: Topology, name_length: int) -> tuple[tuple[Issue, ...], _Reported]:
     reported: _Reported = set()
-    return tuple(_check_keys(topology, network_dhcp_settings(topology), name_length, reported)), reported
+    issues = tuple(_check_keys(topology, network_dhcp_settings(topology), name_length, reported))
+    return issues, reported
 
 
 def _check_keys(
@@ -71,7 +72,8 @@ def _check_keys(
         network = topology.networks.get(name)
         if network is None or network.dhcp is None:
             continue
-        if isinstance(settings, Dhcp):
+        is_network_key = isinstance(settings, Dhcp)  # Other keys belong to a port group or an interface.
+        if is_network_key:
             yield from _check_subnets(topology, name)
             if settings == _PLAIN_SERVICE:
                 continue
@@ -88,7 +90,7 @@ def _check_keys(
             # Interfaces inherit the network's settings, so skip issues already reported for the network.
             if (name, issue.message) not in reported:
                 yield issue
-            if isinstance(settings, Dhcp):
+            if is_network_key:
                 reported.add((name, issue.message))
 
 
@@ -113,11 +115,12 @@ def _check_subnets(topology: Topology, name: str) -> Iterator[Issue]:
 
 
 def _check_options(path: Path, settings: ClientDhcp, domain: str) -> Iterator[Issue]:
+    # This maps the number of each option that is already set to the key of the topology file that sets it.
     keys = {option.ROUTES: "routes"} if isinstance(settings, Dhcp) and settings.routes else {}
     if settings.default_route is False:
         keys[option.ROUTER] = "default_route"
-    for inside, number, value in declared_options(settings, domain):
-        place = (*path, *inside)
+    for key_path, number, value in declared_options(settings, domain):
+        place = (*path, *key_path)
         try:
             encode_option(number, value)
         except UnservableOption as error:
@@ -127,7 +130,7 @@ def _check_options(path: Path, settings: ClientDhcp, domain: str) -> Iterator[Is
                 f"DHCP option {number} conflicts with the key '{keys[number]}', which sets the same option"
             )
             yield Issue(place, message, "remove one of the two settings")
-        keys[number] = inside[0]
+        keys[number] = key_path[0]
         if number in _HEADER_FIELDS and len(value) > _HEADER_FIELDS[number]:
             message = (
                 f"a client that does not request DHCP option {number} receives only the first "
@@ -138,7 +141,8 @@ def _check_options(path: Path, settings: ClientDhcp, domain: str) -> Iterator[Is
 
 def _option_value(network: Network, settings: ClientDhcp, number: int) -> str:
     """Return a DHCP option's value, or '' if unset. The client's value overrides the network's."""
-    return settings.options.get(str(number)) or (network.dhcp or settings).options.get(str(number), "")
+    inherited = network.dhcp or settings
+    return settings.options.get(str(number)) or inherited.options.get(str(number), "")
 
 
 def _check_timers(path: Path, network: Network, settings: ClientDhcp) -> Iterator[Issue]:

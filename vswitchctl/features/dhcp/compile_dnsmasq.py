@@ -72,27 +72,27 @@ def compile_changed_services(
     """
     reachable = _reachable_networks(topology)
     # A dnsmasq also resolves the names in the networks that its own network reaches through a router.
-    served = {place.network: reachable.get(place.network, (place.network,)) for place in places}
+    resolved_networks = {place.network: reachable.get(place.network, (place.network,)) for place in places}
     clients = {
         name: items.get_group(
             ("clients", name), _network_clients, topology, name, index.members.get(name, ())
         )
-        for name in set[str]().union(*served.values())
+        for name in set[str]().union(*resolved_networks.values())
     }
     files = {}
-    for name, named_networks in served.items():
+    for name, named_networks in resolved_networks.items():
         part = clients[name].part
         reserved = {network: clients[network].reservations for network in named_networks}
         files[name] = items.get_group(name, _DnsmasqFiles, part, name, mtus[name], reserved, named_networks)
     return {
         place.namespace: ServiceSpec(
-            Owner(topology.name, Section.NETWORKS.id(place.network)),
-            files[place.network].settings,
-            files[place.network].reservations,
-            files[place.network].options,
-            files[place.network].names,
-            files[place.network].resolvers,
-            topology.networks[place.network].tenant,
+            owner=Owner(topology.name, Section.NETWORKS.id(place.network)),
+            settings=files[place.network].settings,
+            reservations=files[place.network].reservations,
+            options=files[place.network].options,
+            names=files[place.network].names,
+            resolvers=files[place.network].resolvers,
+            tenant=topology.networks[place.network].tenant,
         )
         for place in places
     }
@@ -132,7 +132,7 @@ class _DnsmasqFiles:
         named_networks: Iterable[str],
     ) -> None:
         network = topology.networks[name]
-        options = network.dhcp or Dhcp()
+        dhcp = network.dhcp or Dhcp()
         domains = {
             network_name: domain_of(network_name, topology.networks[network_name])
             for network_name in named_networks
@@ -150,12 +150,16 @@ class _DnsmasqFiles:
         tags: dict[AnyNetwork, str] = {}
         if len(routers) > 1:
             tags = {subnet: f"subnet{number}" for number, subnet in enumerate(routers, 1)}
-        self.resolvers = options.resolvers
+        self.resolvers = dhcp.resolvers
         own_reservations = reservations.get(name, ())
-        clients = client_lines(replies, own_reservations)
+        option_lines_by_mac = client_lines(replies, own_reservations)
         self.reservations = _join_lines(
             items.get(
-                reservation.end, _reservation_line, reservation, domains[name], reservation.mac in clients
+                reservation.end,
+                _reservation_line,
+                reservation,
+                domains[name],
+                reservation.mac in option_lines_by_mac,
             )
             for reservation in own_reservations
         )
@@ -170,10 +174,10 @@ class _DnsmasqFiles:
         ipv6_servers = [f"[{server.address}]" for server in addresses if server.subnet.version == 6]
         self.options = _join_lines(
             [
-                f"option6:domain-search,{search_list(options, domains[name])}",
+                f"option6:domain-search,{search_list(dhcp, domains[name])}",
                 f"option6:dns-server,{','.join(ipv6_servers[:MAX_IPV6_LEASES])}" if ipv6_servers else "",
-                *subnet_lines(replies, options, tags),
-                *(line for lines in clients.values() for line in lines),
+                *subnet_lines(replies, dhcp, tags),
+                *(line for lines in option_lines_by_mac.values() for line in lines),
             ]
         )
 
@@ -188,7 +192,7 @@ def _settings_file(
 ) -> str:
     """Return dnsmasq's main file. `domains` has the DNS domain of each network whose names it resolves."""
     network = topology.networks[name]
-    options = network.dhcp or Dhcp()
+    dhcp = network.dhcp or Dhcp()
     return _join_lines(
         [
             f"# {Owner(topology.name, Section.NETWORKS.id(name)).text}",
@@ -209,11 +213,11 @@ def _settings_file(
             "dhcp-ignore-names",
             # Do not forward reverse lookups of private addresses to the host's resolvers.
             # Reverse lookups could reveal the site's internal host names to tenants.
-            "bogus-priv" if "host" in options.resolvers else "",
+            "bogus-priv" if "host" in dhcp.resolvers else "",
             f"interface={DEVICE}",
             "except-interface=lo",
             "bind-dynamic",
-            f"server=127.0.0.1#{RELAY_PORT}" if options.resolvers else "",
+            f"server=127.0.0.1#{RELAY_PORT}" if dhcp.resolvers else "",
             f"domain={domains[name]}",
             *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
             *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),

@@ -93,7 +93,7 @@ def _judge_replying_service(
     view: partial[HealthView], ports: Sequence[PortKey], network: str, host: str
 ) -> HealthView:
     """Return the health of a network whose dnsmasq instances all reply."""
-    # The maximum is '' only if no instance has a problem.
+    # An instance without a problem reports '', so `max` picks one of the problems if there are any.
     name_problem = max(Instance(DIRECTORY / port.name).name_problem for port in ports)
     if name_problem:
         return view(

@@ -42,6 +42,7 @@ MAX_VALUE_CHARACTERS: Final = 960
 A line is limited to 1,024 characters, and must also hold the option's name and tags.
 """
 
+# These tables group the option numbers by the kind of value that `encode_option` accepts for them.
 _PROTOCOL_OPTIONS: Final = frozenset((*range(50, 58), 61, 80, CLIENT_FQDN, 82, 118))
 _SINGLE_ADDRESSES: Final = frozenset((NETMASK, 16, BROADCAST, 32))
 _ADDRESS_PAIRS: Final = frozenset((21, 33))
@@ -115,11 +116,13 @@ def _encode_by_form(number: int, value: str, items: Sequence[str]) -> Encoded:
     if all(map(_DOTTED_QUAD.fullmatch, items)):
         return _encode_addresses(number, items)
     if re.fullmatch("0|[1-9][0-9]*", value) and int(value) < 1 << 32:
-        return _encode_number(value, next(size for size in (1, 2, 4) if int(value) < 256**size))
+        smallest_size = next(size for size in (1, 2, 4) if int(value) < 256**size)
+        return _encode_number(value, smallest_size)
     return _encode_text(value)
 
 
 def _is_numeric(text: str) -> bool:
+    """Check whether a text looks like numbers or addresses. dnsmasq reads b, s and i as number suffixes."""
     return re.fullmatch(r"[0-9., -]*[bsi]?", text) is not None
 
 
@@ -168,7 +171,9 @@ def _encode_number(value: str, size: int) -> Encoded:
     if not value.isdecimal() or int(value) >= 256**size:
         raise UnservableOption(f"needs a number from 0 to {256**size - 1}", "correct the value")
     # Write a single byte in decimal, such as '64b', because dnsmasq needs a colon to detect hex.
-    return Encoded(f"{int(value)}b" if size == 1 else int(value).to_bytes(size, "big").hex(":"), size)
+    if size == 1:
+        return Encoded(f"{int(value)}b", size)
+    return Encoded(int(value).to_bytes(size, "big").hex(":"), size)
 
 
 def _encode_domains(items: Sequence[str]) -> Encoded:
@@ -182,8 +187,8 @@ def _encode_domains(items: Sequence[str]) -> Encoded:
         while suffix and suffix not in seen:
             seen.add(suffix)
             label, _, suffix = suffix.partition(".")
-            size += 1 + len(label)
-        size += 2 if suffix else 1
+            size += 1 + len(label)  # Each label begins with a length byte.
+        size += 2 if suffix else 1  # The name ends with a pointer to a known suffix, or with a zero byte.
     return Encoded(",".join(items), size)
 
 

@@ -93,10 +93,11 @@ class NetworkReplies:
         }
         wants_default = has_default_route(self._network, client)
         if not wants_default:
-            options[option.ROUTER] = Encoded("", 0)
-        key = subnet, options[option.ROUTER].text, wants_default, reached
+            options[option.ROUTER] = Encoded(text="", size=0)  # The reply has no router.
+        routers = options[option.ROUTER].text  # The addresses are separated by commas.
+        key = subnet, routers, wants_default, reached
         if key not in self._cached_routes:
-            self._cached_routes[key] = self._routes(*key)
+            self._cached_routes[key] = self._routes(subnet, routers, wants_default, reached)
         routes, lacks_routes = self._cached_routes[key]
         if routes.text and (self._settings.routes or not wants_default):
             options.setdefault(option.ROUTES, routes)
@@ -145,12 +146,11 @@ class NetworkReplies:
         # Put each option into the first field that still has room for it.
         rooms = list(_FIELD_ROOMS)
         for number, size in sizes.items():
-            field = next(
-                (index for index, room in enumerate(rooms) if size + _OPTION_HEADER_BYTES <= room), None
-            )
+            needed = size + _OPTION_HEADER_BYTES
+            field = next((index for index, room in enumerate(rooms) if needed <= room), None)
             if field is None:
                 return number
-            rooms[field] -= size + _OPTION_HEADER_BYTES
+            rooms[field] -= needed
         return None
 
     @cached_property
@@ -184,7 +184,8 @@ class NetworkReplies:
         declared = self._declared_routes
         if wants_default:
             # Include the default route: a client with static routes ignores DHCP option 3 (RFC 3442).
-            if routers and not (declared and declared[0].destination == _DEFAULT):
+            declares_default = bool(declared) and declared[0].destination == _DEFAULT
+            if routers and not declares_default:
                 first_router, _, _ = routers.partition(",")
                 yield _Route(_DEFAULT, first_router)
             yield from declared
@@ -198,11 +199,12 @@ class NetworkReplies:
             if network is None or name in reached:
                 continue
             for routed_subnet in routed_subnets(network):
-                if (
-                    isinstance(routed_subnet, IPv4Network)
-                    and routed_subnet != subnet
-                    and not any(wider != _DEFAULT and routed_subnet.subnet_of(wider) for wider, _ in declared)
-                ):
+                if not isinstance(routed_subnet, IPv4Network) or routed_subnet == subnet:
+                    continue
+                is_covered = any(
+                    wider != _DEFAULT and routed_subnet.subnet_of(wider) for wider, _ in declared
+                )
+                if not is_covered:
                     yield _Route(routed_subnet, str(gateway))
 
 

@@ -67,6 +67,7 @@ def reply_addresses(topology: Topology, network: str, request: Headers) -> Heade
     ]
     requested = request[f"{prefix}_dst"]
     client = request[f"{prefix}_src"]
+    # If the service has IPv6, its link-local address comes last.
     default = server_addresses[-1] if ip_address(client).is_link_local else server_addresses[0]
     return {
         "dl_src": topology.service_mac(network),

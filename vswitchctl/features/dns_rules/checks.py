@@ -46,6 +46,7 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
         )
     domain = domain_of(network_name, network)
     for acl in used:
+        # The leading dots make the domain itself match, but no other name that merely ends like it.
         own_names = [name for name in names[acl] if f".{name}".endswith(f".{domain}")]
         if own_names:
             name = own_names[0]

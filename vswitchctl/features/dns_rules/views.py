@@ -61,7 +61,14 @@ def _network_views(
     if rules is None:  # The last VM has left, and its new host may still ask for the answers.
         patterns = tuple({name for names in names_by_acl(topology).values() for name in names})
         # Only the patterns and the closed subnets matter here, so the other fields are empty.
-        rules = NameRules("", 0, patterns, False, False, closed_subnets(topology))
+        rules = NameRules(
+            tenant="",
+            tag=0,
+            patterns=patterns,
+            only_listed=False,
+            is_audited=False,
+            closed=closed_subnets(topology),
+        )
     closed = ClosedAddresses(rules.closed)
     now = time.monotonic()
     entries = Lookups(rules, lookups).items()

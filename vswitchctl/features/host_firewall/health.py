@@ -57,16 +57,24 @@ def _ip_versions(snapshot: HealthSnapshot, bridge: str, owner: Owner) -> set[int
     node = stored.topology.nodes.get(bridge) if stored else None
     if stored is None or not isinstance(node, LinuxBridge):
         return set()
-    return {ip_network(subnet).version for subnet in stored.topology.networks[node.network].subnets} or {4}
+    subnets = stored.topology.networks[node.network].subnets
+    if not subnets:
+        return {4}
+    return {ip_network(subnet).version for subnet in subnets}
 
 
 def _probe(devices: NetlinkState, bridge: str, versions: list[int]) -> set[int]:
-    ports = _veth_peers(devices, bridge)
-    exits = [*list(ports)[1:], *(name for name, tap in devices.taps.items() if tap.master == bridge)]
-    if not ports or not exits:
+    """Return the IP versions whose probes are lost between the bridge's first veth and another port."""
+    peers = _veth_peers(devices, bridge)
+    if not peers:
+        return set()
+    entry_port, *other_veths = peers
+    taps = [name for name, tap in devices.taps.items() if tap.master == bridge]
+    exit_ports = other_veths + taps
+    if not exit_ports:
         return set()
     try:
-        return find_dropped_versions(next(iter(ports.values())), exits[0], versions, PROBE_TIMEOUT)
+        return find_dropped_versions(peers[entry_port], exit_ports[0], versions, PROBE_TIMEOUT)
     except OSError:  # A device is missing, which the status of its link reports.
         return set()
 

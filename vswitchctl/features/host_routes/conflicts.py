@@ -65,11 +65,15 @@ def _host_prefixes(topology: Topology) -> list[HostPrefix]:
         for device, interface in node.interfaces.items():
             for subnet in (ip_interface(text).network for text in interface.ip):
                 prefixes.append(HostPrefix(host, subnet, interface_id(name, device), "port"))
-    for found in find_exits(topology):
-        transits = tuple(transit.subnet for transit in found.transits)
-        for kind, subnets in (("transit", transits), ("public", found.public), ("local", found.unique_local)):
-            entity = Section.ROUTERS.id(found.router)
-            prefixes += [HostPrefix(found.host, prefix, entity, kind) for prefix in subnets]
+    for router_exit in find_exits(topology):
+        transits = tuple(transit.subnet for transit in router_exit.transits)
+        for kind, subnets in (
+            ("transit", transits),
+            ("public", router_exit.public),
+            ("local", router_exit.unique_local),
+        ):
+            entity = Section.ROUTERS.id(router_exit.router)
+            prefixes += [HostPrefix(router_exit.host, prefix, entity, kind) for prefix in subnets]
     return prefixes
 
 

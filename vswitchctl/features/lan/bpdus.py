@@ -62,8 +62,8 @@ def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow
         for flow in read(bridge):
             if table_id(flow.key) != BPDUS.id:
                 continue
-            port = _PORT_PATTERN.search(describe(Flow(flow.key, flow.value)).match_text)
-            number = int(port[1], 0) if port else 0
+            port_match = _PORT_PATTERN.search(describe(Flow(flow.key, flow.value)).match_text)
+            number = int(port_match[1], base=0) if port_match else 0
             behind = names.port_peers.get((bridge, number))
             owner = names.port_owners.get((bridge, number))
             if behind is None or owner is None or owner.topology not in names.intent:

@@ -54,7 +54,9 @@ def is_undisputed(contest: Contest, state: UplinkElection, heard: frozenset[int]
     """
     peer_ids = {peer.mark for peer in contest.order if peer != contest.own}
     silent_ids = {mark for mark in peer_ids if heard_standing(mark, heard) is None}
-    ranking = rank_candidates(contest, UplinkElection(state.standing, unfit=state.unfit), heard | silent_ids)
+    heard_if_all_ready = heard | silent_ids
+    bare_state = UplinkElection(standing=state.standing, unfit=state.unfit)
+    ranking = rank_candidates(contest, bare_state, heard_if_all_ready)
     hears_peers = silent_ids != peer_ids
     return hears_peers and ranking[0] == contest.own
 
@@ -66,6 +68,7 @@ def bridge_gateways(
     """Return the gateways of each bridge, each marked as active or standby."""
 
     def with_role(bridge: str, gateway: LanGateway, contest: Contest | None) -> LanGateway:
+        """Set the field `answers`, which is true if this host is the active one."""
         if contest is None:
             return gateway
         if len(contest.order) == 1:

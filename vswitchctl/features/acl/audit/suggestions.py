@@ -70,7 +70,8 @@ def _compare_with_rules(record: AuditRecordView, rules: CurrentRules, names: Pee
     comparison = _Comparison(entries=[], needs=defaultdict(Counter), without_rule=[])
     for entry in record.entries:
         missing = rules.find_missing(entry)
-        details = {"peer_name": names.name(entry.peer), "allowed": missing == []}
+        is_allowed = missing is not None and not missing  # None means that no rule can be suggested.
+        details = {"peer_name": names.name(entry.peer), "allowed": is_allowed}
         comparison.entries.append(entry.model_copy(update=details))
         if missing is None:
             comparison.without_rule.append(entry)
@@ -112,7 +113,8 @@ def _may_use_names(topology: Topology, acl: str) -> bool:
     """Check that all users of an ACL reach the same tenants, because a rule cannot name any other tenant."""
     reachable = set()
     for network in set(_acl_users(topology, acl).values()):
-        router = topology.routers.get(router_of(topology).get(network, ""))
+        router_name = router_of(topology).get(network, "")
+        router = topology.routers.get(router_name)
         tenants = (router.tenant, *router.connects) if router else ()
         reachable.add(frozenset({topology.networks[network].tenant, *tenants}))
     return len(reachable) == 1
@@ -122,7 +124,8 @@ def _merge_needs(
     topology: Topology, needs: Needs, names: PeerNames, dns_names: Mapping[str, str], *, wide: bool
 ) -> Iterator[SuggestedRuleView]:
     """Yield one rule for all ports that the same peer needs at the same place."""
-    acls_with_names = {acl for acl in {place.acl for place, _ in needs} if _may_use_names(topology, acl)}
+    changed_acls = {place.acl for place, _ in needs}
+    acls_with_names = {acl for acl in changed_acls if _may_use_names(topology, acl)}
     merged = defaultdict[tuple[Place, Service, Peer], Counter[int | str | None]](Counter)
     for (place, service), counts in needs.items():
         may_widen = wide and place.stateful and not place.overrides
@@ -131,9 +134,8 @@ def _merge_needs(
         merged_service = service._replace(port=None) if has_port else service
         uses_dns = not counts.keys().isdisjoint(dns_names) and _may_use_dns(topology, place, service)
         for address, proposed in names.cover(counts.keys(), wide=may_widen).items():
-            peer = proposed
-            if proposed.named and place.acl not in acls_with_names:
-                peer = Peer(cidr=address)
+            needs_address = proposed.named and place.acl not in acls_with_names
+            peer = Peer(cidr=address) if needs_address else proposed
             if uses_dns and peer.cidr and address in dns_names:
                 peer = Peer(dns=(dns_names[address],))
             merged[place, merged_service, peer][service.port] += counts[address]
@@ -161,7 +163,7 @@ def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dic
     rule: dict[str, Any] = {"direction": service.direction, "action": "allow"}
     if peer.named:
         key = "from" if service.direction == "in" else "to"
-        rule[key] = peer.cidr or peer.named  # The peer has one DNS name at most.
+        rule[key] = peer.cidr or peer.named  # A subnet is plain text, and any other peer is a mapping.
     rule["protocol"] = int(service.protocol) if service.protocol.isdecimal() else service.protocol
     if service.protocol in PORT_PROTOCOLS:
         rule["ports"] = _merge_ports(ports)
@@ -172,8 +174,9 @@ def _build_rule(service: Service, peer: Peer, ports: Iterable[int | str]) -> dic
 
 def _merge_ports(ports: Iterable[int | str]) -> list[int | str]:
     """Join adjacent ports and ranges. For example, 80, "81-90" and 443 become "80-90" and 443."""
-    bounds = (str(port).partition("-") for port in ports)
-    merged = Ranges.of((int(first), int(last or first) + 1) for first, _, last in bounds)
+    texts = (str(port).partition("-") for port in ports)
+    bounds = ((int(first), int(last or first)) for first, _, last in texts)
+    merged = Ranges.of((first, last + 1) for first, last in bounds)  # `Ranges` excludes the upper bound.
     inclusive = [(start, stop - 1) for start, stop in merged.pairs()]
     return [first if first == last else f"{first}-{last}" for first, last in inclusive]
 
