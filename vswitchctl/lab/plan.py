@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
 from typing import Any, Final
 
@@ -41,7 +41,8 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
             node = topology.nodes.get(name)
             if isinstance(node, Uplink):
                 ports.update((node_hosts[name], device) for device in node.interfaces)
-        uplink_ports = ports - devices.items()
+        tunnel_nics = devices.items()
+        uplink_ports = ports - tunnel_nics
         if uplink_ports:
             switches.append(tuple(sorted(uplink_ports)))
     return tuple(sorted(switches))
@@ -77,6 +78,7 @@ class LabHost:
     - `device` and `mtu` describe the NIC that connects the host to the underlay network.
     - `address` is the host's tunnel address, with its prefix length.
     - `configured` is true if the lab sets the NIC's address and routes. Otherwise, the daemon sets them.
+    - `routes` holds a (destination, next hop) pair for each route.
     - `segment` is the number of the underlay bridge to which the NIC is connected.
     - `management` is the host's management address, without a prefix length.
     """
@@ -138,9 +140,8 @@ def read_plan(text: str) -> LabPlan:
     segments = tuple(tuple(gateways) for gateways in data.pop("segments"))
     switches = tuple(_as_pairs(switch) for switch in data.pop("switches", ()))
     saved_members = data.pop("members", ())  # The plans of older releases lack this key.
-    plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, members=(), **data)
-    names = [host.name for host in plan.hosts]
-    return replace(plan, members=tuple(saved_members or _choose_members(names, ())))
+    members = tuple(saved_members or _choose_members([host.name for host in hosts], running=()))
+    return LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, members=members, **data)
 
 
 def _read_host(fields: dict[str, Any]) -> LabHost:

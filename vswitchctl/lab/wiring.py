@@ -35,6 +35,7 @@ from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import FaultKind, LabFault
 
 Wire = FaultKind
+"""One of the two networks of a lab host: 'link' is the underlay, and 'mgmt' is the management network."""
 
 WIRES: Final[tuple[Wire, ...]] = ("link", "mgmt")
 
@@ -156,14 +157,12 @@ class Underlay:
         ]
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
             # A table name such as 'link-1-2' has the network and the numbers of the two hosts.
-            cuts = [table.split("-") for table in _list_blocking_tables(rules)]
-        return (
-            *unplugged,
-            *(
-                LabFault(kind=kind, hosts=(names[int(first)], names[int(second)]))
-                for kind, first, second in cuts
-            ),
-        )
+            table_name_parts = [table.split("-") for table in _list_blocking_tables(rules)]
+        blocked = [
+            LabFault(kind=wire, hosts=(names[int(first)], names[int(second)]))
+            for wire, first, second in table_name_parts
+        ]
+        return (*unplugged, *blocked)
 
 
 def _bridge_name(number: int) -> str:
@@ -219,14 +218,14 @@ def _delete_leftover_ports(host: LabHost) -> None:
                         raise
 
 
-def _connect(host: LabHost, underlay: int) -> None:
+def _connect(host: LabHost, underlay_netns_fd: int) -> None:
     with IPRoute() as links:
         for wire, device in _devices(host).items():
             for index in links.link_lookup(ifname=device):
                 # Delete the old veth device, because its peer no longer exists.
                 links.link("del", index=index)
             mtu = host.mtu if wire == "link" else MANAGEMENT_MTU
-            peer = {"ifname": _port_name(wire, host), "net_ns_fd": underlay, "mtu": mtu}
+            peer = {"ifname": _port_name(wire, host), "net_ns_fd": underlay_netns_fd, "mtu": mtu}
             links.link("add", ifname=device, kind="veth", mtu=mtu, peer=peer)
 
 
@@ -269,9 +268,10 @@ def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
         rules.table("add", name=table)
         # Filter in the postrouting hook, because it sees both bridged and routed packets.
         rules.chain("add", table=table, name="out", hook="postrouting", type="filter", policy=NF_ACCEPT)
-        for source, to in ((_source_address(wire, a), b), (_source_address(wire, b), a)):
+        directions = (_source_address(wire, a), b), (_source_address(wire, b), a)
+        for source, receiver in directions:
             to_port_matches = _match_expressions(
-                "meta", {"key": META_OIFNAME}, _port_name(wire, to).encode().ljust(IFNAMSIZ, b"\0")
+                "meta", {"key": META_OIFNAME}, _port_name(wire, receiver).encode().ljust(IFNAMSIZ, b"\0")
             )
             packed = ip_address(source).packed
             source_field = {

@@ -87,12 +87,13 @@ class AddressChange:
     def _check_members(self) -> None:
         members = self._cluster.members
         ip = self._location.ip
-        for name in sorted(self._hints.keys() - members.keys()):
+        unknown = sorted(self._hints.keys() - members.keys())
+        if unknown:
             raise NotFound(
-                f"the cluster has no member '{name}'",
+                f"the cluster has no member '{unknown[0]}'",
                 f"leave out the hosts that store no database. The members are {', '.join(sorted(members))}",
             )
-        if self._hints.get(self._host, ip) != ip:
+        if self._host in self._hints and self._hints[self._host] != ip:
             raise UserError(f"--member gives this host another address than {ip}", "correct one of the two")
         owners = {address: name for name, member in members.items() for address in member.location.ips}
         for name, address in {**self._hints, self._host: ip}.items():
@@ -111,7 +112,7 @@ class AddressChange:
         save_settings(self.settings)
         stop_daemon()
         self._save_hints()
-        Agent(self.settings, lambda: False).install(grant)
+        Agent(self.settings, is_stopping=lambda: False).install(grant)
         self._role.become_client(grant.cluster)
         return True
 
@@ -133,7 +134,9 @@ class AddressChange:
         members = self._cluster.members
         raft_address = self._role.location().moved_to(self._location.ip).raft
         failures: dict[str, str] = {}
-        others = [member.location.raft for _, member, _ in self._ask_members(None, failures)]
+        others = [
+            member.location.raft for _, member, _ in self._ask_members(location=None, failures=failures)
+        ]
         has_majority = 2 * len(others) > len(members)
         other_members = members.keys() - {self._host}
         other_moved_members = self._hints.keys() - {self._host}
@@ -176,9 +179,12 @@ class AddressChange:
     def _ask_members(
         self, location: Location | None, failures: dict[str, str]
     ) -> Iterator[tuple[str, Contact, Grant]]:
-        """Yield the grant of each other member that has a quorum, and add the errors to `failures`."""
+        """Yield (name, contact, grant) for each other member that has a quorum.
+
+        The members are asked to store `location`, unless it is None. Errors are added to `failures`.
+        """
         skipped = {self._host}
-        deadline = math.inf
+        deadline = math.inf  # The first wait for a quorum sets the deadline for all members.
         for name, member in possible_contacts(self._cluster, self._hints_to_try()):
             if name in skipped:
                 continue
@@ -198,7 +204,9 @@ class AddressChange:
                 yield name, member, grant
 
     def _has_quorum(self) -> bool:
-        return self._server.daemon.pid is not None and self._server.wait(0, "==", {"connected": True})
+        is_running = self._server.daemon.pid is not None
+        # With a timeout of 0, the wait only checks whether the server is connected to its cluster.
+        return is_running and self._server.wait(0, "==", {"connected": True})
 
     def _wanted_addresses(self) -> dict[str, str]:
         """Map the Raft address that the cluster has stored for each member to the member's new address."""
@@ -236,18 +244,19 @@ class AddressChange:
         with lock_directory(self.settings.run_dir):
             addresses = {**corrected, **wanted, self._server.address(): raft_address}
             self._server.down()
-            # The hint with a wrong address is deleted once the cluster has stored the right one, so
-            # `corrected` may lack it. A single stray address must then stand for the single missing one.
-            result = {addresses.get(address, address) for address in read_addresses(self._server.file)}
-            strays = result - set(wanted.values())
-            missing = set(wanted.values()) - result
+            # `corrected` misses a wrong address if its hint is gone, which happens once the cluster has
+            # stored the right address. If the log would then have exactly one stray address and lack exactly
+            # one wanted address, both belong to the same member.
+            rewritten = {addresses.get(address, address) for address in read_addresses(self._server.file)}
+            strays = rewritten - set(wanted.values())
+            missing = set(wanted.values()) - rewritten
             if len(strays) == len(missing) == 1:
                 addresses[strays.pop()] = missing.pop()
             replace_addresses(self._server.file, addresses)
 
     def _ask(self, member: Contact, location: Location | None) -> Grant:
         credentials = self._credentials
-        request = Agent(self.settings, lambda: False).build_request().changed(location=location)
+        request = Agent(self.settings, is_stopping=lambda: False).build_request().changed(location=location)
         identity = credentials.identity_file, credentials.identity_key_file
         grant = request_grant(member, request, *identity, source_ip=str(self._location.ip))
         if grant.is_removed:

@@ -120,16 +120,16 @@ class Administration:
             )
         for trust in roster.cluster.trust.values():
             self._credentials.ca_key(trust.signer)  # This raises Unreachable if this member lacks the key.
-        names = {contact.location.raft: host for host, contact in roster.contacts.items()}
+        host_of_server = {contact.location.raft: host for host, contact in roster.contacts.items()}
         servers = self._database.raft_status().members
-        unknown = [server.address for server in servers if server.address not in names]
+        unknown = [server.address for server in servers if server.address not in host_of_server]
         if unknown:
             raise Conflict(
                 f"the database server {unknown[0]} belongs to no registered host",
                 f"if its host no longer exists, first run: vswitchctl db leave --member {unknown[0]}",
             )
-        remaining = [server for server in servers if names[server.address] != name]
-        missing = [names[server.address] for server in remaining if not server.reachable]
+        remaining = [server for server in servers if host_of_server[server.address] != name]
+        missing = [host_of_server[server.address] for server in remaining if not server.reachable]
         if 2 * len(missing) >= len(remaining):
             raise Unreachable(
                 f"the database would have no majority without host '{name}', because these members are "

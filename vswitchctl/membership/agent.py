@@ -28,7 +28,7 @@ def possible_contacts(cluster: ClusterRecord, hints: Hints) -> list[tuple[str, C
     hinted = [
         (name, member.changed(location=member.location.moved_to(hints[name])))
         for name, member in members
-        if hints.get(name, member.location.ip) != member.location.ip
+        if name in hints and hints[name] != member.location.ip
     ]
     return [*hinted, *members]
 
@@ -73,7 +73,10 @@ class Agent:
             return True
         self.install(grant)
         self._recorded_location = grant.location
-        if not (grant.is_current and self._follow_role(grant.cluster)):
+        if not grant.is_current:
+            return False
+        has_assumed_role = self._follow_role(grant.cluster)
+        if not has_assumed_role:
             return False
         # The grant may have changed this host's state, which must then be reported again.
         return request == self.build_request()
@@ -84,16 +87,19 @@ class Agent:
             return cluster
         recorded = cluster.members[self._host].location
         actual = self._role.location()
-        has_moved = actual.raft != recorded.raft or (actual.ip != recorded.ip and actual.database_ip is None)
+        database_shares_ip = actual.database_ip is None
+        has_moved = actual.raft != recorded.raft or (actual.ip != recorded.ip and database_shares_ip)
         if not has_moved or not self._store.has_quorum():
             return cluster
-        roster = self._store.update(
-            lambda roster: (
-                decisions.move_host(roster, self._host, actual) if self._host in roster.contacts else roster
-            )
-        )
+
+        def move_this_host(roster: Roster) -> Roster:
+            if self._host not in roster.contacts:
+                return roster
+            return decisions.move_host(roster, self._host, actual)
+
+        updated = self._store.update(move_this_host)
         LOG.info("the cluster now lists this member at the address %s", actual.ip)
-        return roster.cluster
+        return updated.cluster
 
     def describe_wrong_address(self) -> str:
         """Return a problem if only the setting `peer_listen` has received a new address, and otherwise ''."""
@@ -155,6 +161,7 @@ class Agent:
         for name, member in sorted(contacts, key=has_failed_before):  # Those members are asked last.
             if self._is_stopping():
                 break
+            # The member counts as failed until it returns a current grant.
             self._failed_services.add(member.location.service)
             try:
                 grant = request_grant(member, request, certificate, key)

@@ -28,7 +28,7 @@ def request_grant(
     member: Contact, request: Request, certificate: Path, key: Path, source_ip: str = ""
 ) -> Grant:
     """Send a request to a member whose identity is known. Raises Forbidden, Unreachable and OSError."""
-    context = _context(None)
+    context = _context(trusted_ca=None)
     context.load_cert_chain(certificate, key, password=lambda: b"")
     return _grant_of(_exchange(member.location.service, context, request, source_ip, member.identity))
 
@@ -44,7 +44,7 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
         try:
             ca_request = Request(action="ca", host=token.host)
             # The reply is not authenticated, so trust only the certificate whose fingerprint is checked.
-            reply = _exchange(service, _context(None), ca_request, source_ip)
+            reply = _exchange(service, _context(trusted_ca=None), ca_request, source_ip)
             ca = pem.normalize(reply.ca)
             if pem.fingerprint(ca) == token.fingerprint:
                 if reply.time is not None:  # A member before release 0.9.0 does not report its time.
@@ -87,7 +87,8 @@ def _exchange(
 ) -> Reply:
     """Send a request and return the reply. With `identity`, the server must have the key of that identity."""
     server_name = JOIN_SERVER_NAME if request.action == "join" else None
-    member = f"{service[0]} port {service[1]}"
+    ip, port = service
+    member = f"{ip} port {port}"
     try:
         with (
             socket.create_connection(service, CONNECT_TIMEOUT, (source_ip, 0)) as connection,

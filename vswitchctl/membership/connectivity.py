@@ -1,4 +1,4 @@
-"""Collect what each host can reach, and decide to which host a failed connection is due."""
+"""Collect what each host can reach, and decide which host causes a failed connection."""
 
 from __future__ import annotations
 
@@ -47,25 +47,29 @@ class Survey:
         The reports of ordinary hosts do not count, because such a host may state facts only about itself.
         """
         members = self.roster.cluster.members
-        views = {name: self._closed_ports_seen_by(name) for name in {*members, self.local} - {host}}
+        closed_by_observer = {
+            name: self._closed_ports_seen_by(name) for name in {*members, self.local} - {host}
+        }
         closed = set(self.probed[host] if host == self.local else ())
         reached = set[int]()
-        for name, view in views.items():
+        for observer, seen_closed in closed_by_observer.items():
             # The other members probe only members, whereas the local host probes every host.
-            if host in view and (host in members or name == self.local):
-                closed.update(view[host])
-                probed_ports = {port for _, port in _sockets(self.roster, name, host)}
-                reached.update(probed_ports - set(view[host]))
+            if host in seen_closed and (host in members or observer == self.local):
+                closed.update(seen_closed[host])
+                probed_ports = {port for _, port in _sockets(self.roster, observer, host)}
+                reached.update(probed_ports - set(seen_closed[host]))
         return closed - reached
 
     def unreached_ports(self, host: str) -> ClosedPorts:
         """Return the ports of other hosts that this host cannot reach, although they are not closed."""
-        unreached = {
-            other: tuple(sorted(set(ports) - self.closed_ports(other)))
-            for other, ports in self._closed_ports_seen_by(host).items()
-            if ports and other != host and other in self.probed
-        }
-        return {other: ports for other, ports in sorted(unreached.items()) if ports}
+        unreached: dict[str, tuple[int, ...]] = {}
+        for other, failed_ports in self._closed_ports_seen_by(host).items():
+            if not failed_ports or other == host or other not in self.probed:
+                continue
+            open_to_others = set(failed_ports) - self.closed_ports(other)
+            if open_to_others:
+                unreached[other] = tuple(sorted(open_to_others))
+        return dict(sorted(unreached.items()))
 
     def _closed_ports_seen_by(self, host: str) -> ClosedPorts:
         reported = self.reports[host].closed_ports if host in self.reports else {}
@@ -84,7 +88,7 @@ def survey(settings: Settings, roster: Roster) -> Survey:
         for name, reply in replies.items():
             try:
                 reports[name] = ConnectivityView.model_validate_json(b"".join(reply.result().lines()))
-            except NotFound:
+            except NotFound:  # A daemon before release 0.9.0 does not know this request.
                 continue
             except VswitchctlError as error:
                 failures[name] = error.message

@@ -70,9 +70,9 @@ class MembershipServer:
         self._lock = threading.Lock()
         self._all_slots = Slots(MAX_CONNECTIONS)
         self._client_slots = Slots(MAX_CONNECTIONS_PER_CLIENT)
-        self._connections = Buckets(MAX_CONNECTION_RATE, MAX_CONNECTION_BURST)
-        self._joins = Buckets(MAX_JOIN_RATE, MAX_JOIN_BURST)
-        self._warnings = Buckets(MAX_WARNING_RATE, MAX_WARNING_BURST)
+        self._connection_rates = Buckets(MAX_CONNECTION_RATE, MAX_CONNECTION_BURST)
+        self._join_rates = Buckets(MAX_JOIN_RATE, MAX_JOIN_BURST)
+        self._warning_rates = Buckets(MAX_WARNING_RATE, MAX_WARNING_BURST)
         self._cached_context: tuple[str, ssl.SSLContext] | None = None
         self._closed = threading.Event()
         ip, port = address
@@ -106,7 +106,7 @@ class MembershipServer:
         with self._lock:
             has_room = self._all_slots.free(_ALL_CLIENTS) and self._client_slots.free(client)
             # `take` returns the seconds that the client must wait, which is 0 within the rate limit.
-            if not has_room or self._connections.take(client):
+            if not has_room or self._connection_rates.take(client):
                 return None
             slots = ExitStack()
             slots.enter_context(self._all_slots.held(_ALL_CLIENTS))
@@ -138,6 +138,7 @@ class MembershipServer:
         identities = sorted(host.contact.identity for host in roster.hosts.values() if host.contact)
         accepted = "".join((*identities, *(trust.signer for trust in roster.cluster.trust.values())))
         cached = self._cached_context
+        # The context is rebuilt if the accepted certificates or this host's identity have changed.
         inputs = accepted + self._credentials.identity_file.read_text()
         if cached is not None:
             cached_inputs, cached_context = cached
@@ -154,6 +155,7 @@ class MembershipServer:
         return context
 
     def _choose_certificate(self, connection: Any, server_name: str | None, _: Any) -> None:
+        """Present the member certificate instead of the identity to a host that joins."""
         if server_name == JOIN_SERVER_NAME:
             pki = self._credentials.pki["members"]
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -180,7 +182,7 @@ class MembershipServer:
         The result is written to the audit log.
         """
         with self._lock:
-            delay = self._joins.take(f"{request.action} {site_of(ip)}")
+            delay = self._join_rates.take(f"{request.action} {site_of(ip)}")
         if delay:
             raise Forbidden(
                 f"there were too many attempts to join from {ip}",
@@ -200,6 +202,6 @@ class MembershipServer:
 
     def _warn(self, ip: str, reason: str) -> None:
         with self._lock:
-            is_limited = self._warnings.take(site_of(ip))
-        if not is_limited:
+            delay = self._warning_rates.take(site_of(ip))
+        if not delay:
             LOG.warning("the membership service did not serve a request from %s: %s", ip, reason)

@@ -91,7 +91,7 @@ def read_status(settings: Settings) -> MembershipView:
     if Embedded(settings).intent_is_private:
         return MembershipView(role="standalone")
     database = Cluster(settings)
-    servers = None
+    servers = None  # Only a member has the Raft status of the database servers.
     if DatabaseRole(settings).is_member:
         store = RosterStore(settings)
         has_quorum = store.has_quorum()
@@ -185,7 +185,7 @@ def _find_faults(
         yield _Fault("updating its certificates")
     if host.serving != is_member:
         yield _Fault("becoming a member" if is_member else "leaving the database")
-    # A member whose own port is closed does not hear from all other members, although they work.
+    # If a port of the local host is closed, its Raft status may list working members as unreachable.
     if is_member and servers is not None and not connections.closed_ports(settings.host):
         server = servers.get(location.raft)
         if server is None or not server.reachable:
@@ -203,7 +203,7 @@ def _find_reported_faults(name: str, report: ConnectivityView, local_time: float
 
 def _closed_ports_fault(settings: Settings, name: str, location: Location, closed: set[int]) -> _Fault:
     ports = describe_ports(closed)
-    port_or_ports = ports.split()[0]
+    port_or_ports = "ports" if len(closed) > 1 else "port"
     remedy = f"check that its daemon runs and that its firewall allows the {port_or_ports}"
     firewall = describe_opening_ports(name) if name == settings.host else ""
     problem = f"host {name} accepts no connections on TCP {ports}; {remedy}"
@@ -253,8 +253,9 @@ def _find_problems(
 
 def _find_warnings(roster: Roster, servers: Mapping[str, MemberView]) -> Iterator[WarningView]:
     known = {contact.location.raft for contact in roster.contacts.values()}
+    has_surplus_servers = len(servers) > len(roster.cluster.members)
     for address, server in servers.items():
-        if address not in known and not server.reachable and len(servers) > len(roster.cluster.members):
+        if address not in known and not server.reachable and has_surplus_servers:
             yield WarningView(
                 code="server-without-host",
                 message=f"the database server {address} belongs to no host, but counts for the majority",

@@ -73,7 +73,7 @@ class ArrivedVms:
     loop: LoopHandle
     peers: Peers
     _learned_macs: dict[_Key, _LearnedMacs] = field(default_factory=dict)
-    _announced: set[_Key] | None = None
+    _announced: set[_Key] | None = None  # It is None until the first call of `announce_new`.
     _unplugged_copies: frozenset[Arrival] = frozenset()
 
     @property
@@ -105,7 +105,7 @@ class ArrivedVms:
 
     def _prepare_arrival(self, guest: Guest, stored: Stored | None) -> None:
         """Fetch the learned MAC addresses of another host's VM if it migrates here, or else forget them."""
-        # A running VM without a port was restarted here, and its previous host may be dead.
+        # Skip a running VM without a port. It was restarted here, and its previous host may be dead.
         is_running_with_port = guest.state is GuestState.RUNNING and guest.ported
         if stored is not None and (guest.state is GuestState.COMING or is_running_with_port):
             self._fetch_learned_macs(guest, stored)
@@ -118,18 +118,18 @@ class ArrivedVms:
         A copy is a second running instance of a VM of this host. While it had a port, it may have attracted
         the VM's traffic.
         """
-        copies = {}
+        vm_of_copy = {}
         for guest in guests:
             for arrival in guest.arrivals:
                 is_unplugged_copy = arrival.running and not arrival.ported and arrival.host != self.host
                 if is_unplugged_copy and self._runs_here(guest) and guest.topology in intent:
-                    copies[arrival] = guest
-        new_copies = copies.keys() - self._unplugged_copies
+                    vm_of_copy[arrival] = guest
+        new_copies = vm_of_copy.keys() - self._unplugged_copies
         if new_copies:
             for arrival in new_copies:
-                self._announce(copies[arrival], intent[arrival.topology])
+                self._announce(vm_of_copy[arrival], intent[arrival.topology])
             announce_now(self.loop, floating_ip_frames(self.loop.snapshot().last_pass))
-        self._unplugged_copies = frozenset(copies)
+        self._unplugged_copies = frozenset(vm_of_copy)
 
     def _runs_here(self, guest: Guest) -> bool:
         return guest.at == self.host and guest.state is GuestState.RUNNING

@@ -57,8 +57,8 @@ class MigrationCoordinator(Watcher):
     migrations: MigrationHistory
     arrived_vms: ArrivedVms
     arriving: ConnectionReceiver
-    _handed: threading.Condition = field(default_factory=threading.Condition)
-    _sent: dict[tuple[str, str], str] = field(default_factory=dict)
+    _handover_done: threading.Condition = field(default_factory=threading.Condition)
+    _pending_handovers: dict[tuple[str, str], str] = field(default_factory=dict)
     _vm_states: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
@@ -80,11 +80,11 @@ class MigrationCoordinator(Watcher):
         Raise Unreachable if the database does not reply.
         """
         key = topology, node
-        with self._handed:
-            self._sent[key] = to
+        with self._handover_done:
+            self._pending_handovers[key] = to
             self.wake()
-            if not self._handed.wait_for(lambda: key not in self._sent, HANDOVER_TIMEOUT):
-                del self._sent[key]
+            if not self._handover_done.wait_for(lambda: key not in self._pending_handovers, HANDOVER_TIMEOUT):
+                del self._pending_handovers[key]
                 raise Unreachable("the intent database does not reply", "try again")
 
     def aborted(self, migration: str) -> None:
@@ -114,8 +114,8 @@ class MigrationCoordinator(Watcher):
 
         Return the seconds until the next evaluation, or None to wait for a change.
         """
-        with self._handed:
-            sent = dict(self._sent)
+        with self._handover_done:
+            sent = dict(self._pending_handovers)
         moves, arrivals = self.store.guests_on_their_way()
         incoming = self.arriving.expected() | self.migrations.under_way()
         vms = self._read_vms(moves, arrivals, incoming)
@@ -128,10 +128,10 @@ class MigrationCoordinator(Watcher):
         reporting_hosts = {move.host for move in moves} | {arrival.host for arrival in arrivals}
         if guests or self.host in reporting_hosts:
             self.store.report_guests(reports.moves, reports.arrivals)
-        with self._handed:
-            for key in sent.keys() & self._sent.keys():
-                del self._sent[key]
-            self._handed.notify_all()
+        with self._handover_done:
+            for key in sent.keys() & self._pending_handovers.keys():
+                del self._pending_handovers[key]
+            self._handover_done.notify_all()
         self.arriving.follow(guests)
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
@@ -165,6 +165,7 @@ class MigrationCoordinator(Watcher):
         if self.loop.domains is None:
             return
         starting = {domain.name: domain for domain in self.loop.domains.read().domains if domain.starting}
+        # A topology may identify a domain by its UUID instead of its name.
         starting |= {domain.uuid: domain for domain in starting.values()}
         if not starting:
             return
@@ -191,9 +192,9 @@ class MigrationCoordinator(Watcher):
         return count_port_flows(topology, guest.node, last_pass.desired.flows.values())
 
 
-def _ports(done: Pass) -> tuple[object, ...]:
+def _ports(loop_pass: Pass) -> tuple[object, ...]:
     """Return the actual and the desired OVS ports from one run of the reconcile loop.
 
     Callers detect port changes by comparing these objects by identity.
     """
-    return done.ovs and done.ovs.ofports, done.desired.ovs.ports
+    return loop_pass.ovs and loop_pass.ovs.ofports, loop_pass.desired.ovs.ports

@@ -82,11 +82,11 @@ class Transfer(NamedTuple):
 class _ZoneConnections:
     """The conntrack entries that were copied for one interface of a migrating VM.
 
-    The field `left` maps each failure reason to the number of entries that were not copied.
+    The field `loss_counts` maps each failure reason to the number of entries that were not copied.
     """
 
     connections: set[tuple[object, ...]] = field(default_factory=set)
-    left: Counter[str] = field(default_factory=Counter)
+    loss_counts: Counter[str] = field(default_factory=Counter)
 
 
 @dataclass(slots=True)
@@ -97,14 +97,14 @@ class _IncomingMigration:
     the source host.
 
     - `began` is the start time from time.monotonic().
-    - `taken` holds the copied entries of each conntrack zone.
+    - `copied_by_zone` holds the copied entries of each conntrack zone.
     - `unrenewed` lists the zones that have entries that are not refreshed yet.
     - `transfers` lists the copy results that still have to be added to `record`.
     """
 
     record: MigrationView
     began: float
-    taken: dict[int, _ZoneConnections] = field(default_factory=dict)
+    copied_by_zone: dict[int, _ZoneConnections] = field(default_factory=dict)
     unrenewed: set[int] = field(default_factory=set)
     transfers: list[Transfer] = field(default_factory=list)
 
@@ -145,7 +145,7 @@ class MigrationHistory:
         Call this method before this host reacts to the new VM states. The first call reads the database, and
         may raise Unreachable.
         """
-        self._records()
+        self._records()  # Loading the records also restores the unfinished migrations.
         self._departures.begin(guests)
         former_numbers = self._handover_numbers
         self._handover_numbers = {}
@@ -156,6 +156,7 @@ class MigrationHistory:
             number = 0 if move is None else move.number
             self._handover_numbers[key] = number
             # A network namespace moves here without warning, so detect its migration after the fact.
+            # The first call has no former numbers to compare with.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
@@ -176,7 +177,7 @@ class MigrationHistory:
 
         The first call reads the database, and may raise Unreachable.
         """
-        self._records()
+        self._records()  # Loading the records also restores the unfinished migrations.
         return {key for key, migration in self._incoming.items() if migration.record.open}
 
     def announced(self, guests: Mapping[tuple[str, str], int]) -> None:
@@ -196,15 +197,15 @@ class MigrationHistory:
         if migration is None:
             return
         if transfer.whole:
-            migration.taken.pop(transfer.zone, None)
-        zone = migration.taken.setdefault(transfer.zone, _ZoneConnections())
+            migration.copied_by_zone.pop(transfer.zone, None)
+        zone = migration.copied_by_zone.setdefault(transfer.zone, _ZoneConnections())
         # The first three fields of an entry identify its connection, and the others describe its state.
         zone.connections.difference_update(gone[:3] for gone in transfer.put.ended)
         zone.connections.update(new[:3] for new in transfer.put.connections)
         zone.connections.difference_update(lost[:3] for lost in transfer.lost)
         unexplained = len(transfer.lost) - sum(transfer.why.values())
-        zone.left.update({**transfer.why, DEFAULT_LOSS_REASON: unexplained})
-        zone.left.update(transfer.put.left)
+        zone.loss_counts.update({**transfer.why, DEFAULT_LOSS_REASON: unexplained})
+        zone.loss_counts.update(transfer.put.left)
         migration.transfers.append(transfer)
 
     def update(
@@ -233,14 +234,16 @@ class MigrationHistory:
                 if guest is not None and migration.record.outcome is Outcome.FINISHED:
                     migration.record = migration.record.model_copy(update={"flows": flows(guest)})
                 migration.unrenewed = {
-                    zone for zone, received in migration.taken.items() if received.connections
+                    zone for zone, received in migration.copied_by_zone.items() if received.connections
                 }
             if migration.record != former:
                 self._publish_record(former, migration.record)
                 # Do not write to the database while the VM switches hosts, to avoid slowing the source host.
-                needs_write |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
+                is_switching = migration.record.at(Step.HANDED_OVER) is not None and migration.record.open
+                if not is_switching:
+                    needs_write = True
             if not migration.record.open:
-                migration.taken = {}
+                migration.copied_by_zone = {}
                 if not migration.unrenewed:
                     del self._incoming[key]
         if needs_write:
@@ -319,8 +322,8 @@ class MigrationHistory:
         """Return the migration's record, updated with the latest results of copying conntrack entries."""
         if not migration.transfers:
             return migration.record
-        untransferred = sum((zone.left for zone in migration.taken.values()), Counter[str]())
-        count = sum(len(zone.connections) for zone in migration.taken.values())
+        untransferred = sum((zone.loss_counts for zone in migration.copied_by_zone.values()), Counter[str]())
+        count = sum(len(zone.connections) for zone in migration.copied_by_zone.values())
         record = migration.record.model_copy(update={"connections": count, "left": dict(untransferred)})
         early_copies = [transfer for transfer in migration.transfers if not transfer.last]
         final_copies = [transfer for transfer in migration.transfers if transfer.last]

@@ -148,7 +148,8 @@ class ConnectionReceiver:
                 # `arrivals` lists only VMs, so check whether a network namespace has just moved to this host.
                 last_move = find_last_handover(guest)
                 is_namespace_here = not guest.domain and guest.at == self.loop.host
-                if not is_namespace_here or guest.ported or last_move not in unseen:
+                awaits_ports = is_namespace_here and not guest.ported
+                if not awaits_ports or last_move not in unseen:
                     continue
                 source = last_move.host
             for holder, zone in _zones(intent.get(guest.topology), guest.node):
@@ -203,6 +204,7 @@ class ConnectionReceiver:
             return RETRY_SECONDS
         if self._coming or self._transferred_zones:
             return RENEWAL_CHECK_INTERVAL
+        # The worker is idle, so it creates the HTTP client that the next migration will need.
         if time.monotonic() < self._began + PEER_CLIENT_DELAY:
             return PEER_CLIENT_DELAY
         self.peers.prepare()
@@ -315,7 +317,7 @@ class ConnectionReceiver:
         stored = self.read().get(interface.owner.topology)
         if stored is not None:
             copy_learned_addresses(self.peers, interface.source, stored.topology, interface.end)
-        reading, changes = request_connections(
+        reply, changes = request_connections(
             self.peers, interface.source, interface.holder, interface.reading
         )
         if not self._has_zone(interface):
@@ -324,11 +326,12 @@ class ConnectionReceiver:
         reasons = table.inject(zone, changes.connections)
         interface.fading = fading(interface.fading, changes)
         if interface.reading and began - interface.copied_at >= REFRESH_INTERVAL:
+            # Insert the entries of earlier copies again before they expire.
             table.inject(zone, interface.fading)
         missing_connections = (
             find_missing_connections(changes.connections, table.read(zone)) if changes.connections else ()
         )
-        interface.reading = reading.reading
+        interface.reading = reply.reading
         interface.copied_at = time.monotonic()
         return Transfer(
             guest=(interface.owner.topology, split_end(interface.end).node),
@@ -336,7 +339,7 @@ class ConnectionReceiver:
             put=changes,
             lost=missing_connections,
             why=reasons,
-            whole=not reading.since,
+            whole=not reply.since,
             last=is_final_copy,
             at=interface.copied_at,
             seconds=interface.copied_at - began,
@@ -363,7 +366,10 @@ class ConnectionReceiver:
 
 
 def _has_timed_out(interface: _IncomingInterface) -> bool:
-    """Check whether fetching the final conntrack changes from the source host has timed out."""
+    """Check whether fetching the final conntrack changes from the source host has timed out.
+
+    The first call for an interface starts the timer, and a timeout is logged.
+    """
     now = time.monotonic()
     interface.failing_since = interface.failing_since or now
     if now - interface.failing_since < FINAL_TRANSFER_TIMEOUT:

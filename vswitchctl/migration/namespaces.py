@@ -36,8 +36,9 @@ def migrating_namespaces(
     - `intent` contains the topologies with each migrated node on its current host.
     - `made` contains the links whose ports exist on this host.
     """
-    bases_of = cache(lambda name: find_declared_switches(documents[name]))
-    for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
+    declared_switches = cache(lambda name: find_declared_switches(documents[name]))
+    moved = {(move.topology, move.node) for move in moves}
+    for name, node in sorted(moved | sent.keys() | coming):
         topology = documents.get(name)
         if topology is None:
             continue
@@ -48,13 +49,15 @@ def migrating_namespaces(
             continue
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home = placement(topology).get(node, "")
-        base = bases_of(name).get(node, "")
+        base = declared_switches(name).get(node, "")
         state = GuestState.ABSENT
         arrivals = tuple[Arrival, ...]()
         if find_current_host(node_moves, home, base) == host:
-            to = sent.get((name, node), host)
-            arrivals = (Arrival(to, name, node, ported=True, running=True),) if to != host else ()
-            state = GuestState.LEAVING if arrivals else GuestState.RUNNING
+            state = GuestState.RUNNING
+            destination = sent.get((name, node))
+            if destination is not None and destination != host:
+                state = GuestState.LEAVING
+                arrivals = (Arrival(destination, name, node, ported=True, running=True),)
         current = intent[name].topology
         links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
         ported = all(Owner(name, Section.LINKS.id(link_name(link))) in made for link in links)

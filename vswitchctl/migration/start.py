@@ -96,28 +96,30 @@ class MigrationStarter:
             self._check_namespace(stored.topology, domain, request.to)
             warnings = self._check_destination(domain, [(stored, domain)], request)
             return with_warnings(self._send(stored.topology, domain, request.to), warnings)
-        domains = self._domains()
-        matches = [vm for vm in domains.read().domains if domain in (vm.name, vm.uuid)]
-        guest = matches[0] if matches else None
-        if guest is None or not guest.active:
+        driver = self._domains()
+        matches = [vm for vm in driver.read().domains if domain in (vm.name, vm.uuid)]
+        local_vm = matches[0] if matches else None
+        if local_vm is None or not local_vm.active:
             self._check_movable_from_here(domain)
         if request.to == self._host:
             raise UserError(
                 f"VM '{domain}' is already on host '{request.to}'",
                 "to see the host of each VM, run: vswitchctl vm list",
             )
-        allowed = None if guest is None else self._allowed_destinations(guest)
+        allowed = None if local_vm is None else self._allowed_destinations(local_vm)
         if allowed is not None and request.to not in allowed:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
         address = split_socket_address(hosts[request.to].address).host
         uri, transfer = self._migration_uris(request, address)
-        warnings = [] if guest is None else self._check_destination(domain, self._nodes_of(guest), request)
-        steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
+        warnings = (
+            [] if local_vm is None else self._check_destination(domain, self._nodes_of(local_vm), request)
+        )
+        steps = driver.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
         steps = with_warnings(steps, warnings)
         # A stopped VM gets no migration record, because its ports move only when it starts again.
-        if guest is None or not guest.active:
+        if local_vm is None or not local_vm.active:
             return steps
-        return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
+        return with_record(steps, self._store, request.to, {local_vm.name, local_vm.uuid}, self._aborted)
 
     def _check_destination(self, name: str, guest: Guest, request: MigrationRequest) -> list[str]:
         """Return the warnings about the destination. Raise Conflict if it is unfit, unless it is forced."""
@@ -241,6 +243,7 @@ class MigrationStarter:
         return frozenset.intersection(*allowed) if allowed else None
 
     def _nodes_of(self, domain: Domain) -> Guest:
+        """Return a (topology, node name) pair for each node that declares the domain."""
         nodes = []
         for stored in self._read().values():
             for name, node in stored.topology.nodes.items():

@@ -42,9 +42,9 @@ STEP_MESSAGES: Mapping[Step, str] = {
 
 def is_migrating_to(guest: Guest, host: str) -> bool:
     """Return whether a VM or namespace is migrating to `host`."""
-    waiting = any(arrival.host == host for arrival in guest.arrivals)
+    has_reported_arrival = any(arrival.host == host for arrival in guest.arrivals)
     return guest.at != host and (
-        guest.state is GuestState.COMING or (waiting and guest.state is GuestState.RUNNING)
+        guest.state is GuestState.COMING or (has_reported_arrival and guest.state is GuestState.RUNNING)
     )
 
 

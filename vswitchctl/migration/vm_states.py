@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.derived import PLACEMENT, derived
@@ -25,8 +25,14 @@ _Key = tuple[str, str]
 """Identifies a VM by its topology name and node name."""
 
 
-_DeclaredVm = tuple[str, Vm, str, str]
-"""A VM as defined in the topology file: (node name, settings, host, bridge)."""
+class _DeclaredVm(NamedTuple):
+    """A VM as defined in the topology file. `home` is its host, and `base` is its bridge."""
+
+    node: str
+    settings: Vm
+    home: str
+    base: str
+
 
 _LocalStatus = tuple[GuestState, frozenset[str]]
 """The state of a libvirt domain on this host, and the MAC addresses of its NICs that have a port."""
@@ -44,7 +50,9 @@ class _DeclaredVms:
         self.by_domain = defaultdict[str, list[str]](list)
         for name, node in topology.nodes.items():
             if type(node) is Vm and node.interfaces:
-                self.by_node[name] = name, node, hosts.get(name, ""), switches.get(name, "")
+                self.by_node[name] = _DeclaredVm(
+                    name, node, home=hosts.get(name, ""), base=switches.get(name, "")
+                )
                 self.by_domain[node.domain].append(name)
 
 
@@ -94,7 +102,7 @@ class VmStateReader:
             self._last_declared = {}
             return []
         statuses = self._read_statuses(observed, desired, ports)
-        missing_status = _state(None, observed.silent), _NO_MACS
+        missing_status = _state(domain=None, silent=observed.silent), _NO_MACS
         moves_of = _group_by_vm(moves)
         arrivals_of = _group_by_vm(arrivals)
         tracked = {
@@ -178,14 +186,14 @@ class VmStateReader:
             Guest(
                 topology=topology,
                 node=node,
-                home=home,
-                base=base,
+                home=vm.home,
+                base=vm.base,
                 state=GuestState.LEAVING,
                 ported=True,
                 moves=moves_of.get((topology, node), ()),
                 arrivals=arrivals_of[topology, node],
             )
-            for (topology, node), (_, _, home, base) in self._look_up(arrivals_of)
+            for (topology, node), vm in self._look_up(arrivals_of)
         ]
 
 
@@ -198,7 +206,7 @@ def _read_statuses(
         if spec.vif and key in ports:
             macs = plugged_macs.get(spec.vif.domain, _NO_MACS)
             plugged_macs[spec.vif.domain] = macs | {spec.vif.attached_mac}
-    states = dict.fromkeys(plugged_macs, _state(None, observed.silent))
+    states = dict.fromkeys(plugged_macs, _state(domain=None, silent=observed.silent))
     for domain in observed.domains:
         states[domain.name] = states[domain.uuid] = _state(domain, observed.silent)
     return {name: (state, plugged_macs.get(name, _NO_MACS)) for name, state in states.items()}

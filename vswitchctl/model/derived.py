@@ -49,6 +49,7 @@ class _Version:
     """The results of a function for one version of a topology, by the function's further arguments.
 
     The keys contain the IDs of objects, so each key is stored with its objects, which keeps the IDs unique.
+    Each value of `results` is therefore a pair (arguments, result).
     """
 
     inputs: list[Any]
@@ -72,6 +73,15 @@ class _Results:
         version.last_use = next(_clock)
         _, result = entry
         return result
+
+    def evict(self, version: _Version, *, max_variants: int, max_versions: int) -> None:
+        """Drop the oldest result of `version` and the least recently used version, if there are too many."""
+        if len(version.results) > max_variants:
+            oldest_variant = next(iter(version.results))
+            del version.results[oldest_variant]
+        if len(self.versions) > max_versions:
+            least_recent = min(self.versions, key=lambda key: self.versions[key].last_use)
+            del self.versions[least_recent]
 
 
 class DerivedCache:
@@ -102,6 +112,7 @@ class DerivedCache:
 
     def results_of(self, function: object) -> _Results:
         results = self._owner()._results
+        # Trying `get` first avoids creating a `_Results` on every call.
         return results.get(function) or results.setdefault(function, _Results())
 
     def _owner(self) -> DerivedCache:
@@ -207,12 +218,7 @@ def _cached(
                 results.latest = result
             version = results.versions.setdefault(version_key, _Version(inputs, next(_clock)))
             version.results[argument_key] = arguments, result
-            if len(version.results) > variants:
-                oldest_variant = next(iter(version.results))
-                del version.results[oldest_variant]
-            if len(results.versions) > versions:
-                least_recent = min(results.versions, key=lambda key: results.versions[key].last_use)
-                del results.versions[least_recent]
+            results.evict(version, max_variants=variants, max_versions=versions)
         return result
 
     return call
@@ -222,7 +228,8 @@ def _begins_with(entries: Any, start: Any) -> bool:
     if len(start) > len(entries):
         return False
     if isinstance(entries, dict):
-        return all(map(is_, start.values(), entries.values())) and all(map(eq, start, entries))
+        has_same_values = all(map(is_, start.values(), entries.values()))
+        return has_same_values and all(map(eq, start.keys(), entries.keys()))
     return all(map(is_, start, entries))
 
 
