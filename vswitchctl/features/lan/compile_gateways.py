@@ -54,6 +54,11 @@ class _GatewayLocation:
     contest: Contest | None
 
 
+class _HeartbeatPort(NamedTuple):
+    bridge: str
+    network: str
+
+
 class LanPlan:
     """Determines which uplinks need a gateway, and which uplinks send heartbeats for gateway failover."""
 
@@ -67,7 +72,7 @@ class LanPlan:
     ) -> None:
         self._topology = topology
         self._tags = tags
-        orders, watched = lan_gateways(topology, links)
+        orders, port_networks = lan_gateways(topology, links)
         self._locations: list[_GatewayLocation] = []
         hosts = placement(topology) if orders else {}
         outside = outside_networks(topology)
@@ -79,8 +84,8 @@ class LanPlan:
                 if uplink in attached
             }
             for uplink in links.lans[network]:
-                bridge = attached.get(uplink, "")
-                if bridge not in bridges:
+                bridge = attached.get(uplink)
+                if bridge is None or bridge not in bridges:
                     continue
                 contest = None
                 if uplink in candidates:
@@ -91,12 +96,12 @@ class LanPlan:
                         translates=network in outside,
                     )
                 self._locations.append(_GatewayLocation(bridge, uplink, network, contest))
-        self.watched: dict[str, tuple[str, str]] = {}
-        """The bridge of each local uplink that sends heartbeats, and the network of its heartbeat port."""
-        for uplink, network in watched.items():
+        self._heartbeat_ports: dict[str, _HeartbeatPort] = {}
+        """The heartbeat port of each local uplink that sends heartbeats."""
+        for uplink, network in port_networks.items():
             bridge = links.attached[network][uplink]
             if bridge in bridges:
-                self.watched[uplink] = bridge, network
+                self._heartbeat_ports[uplink] = _HeartbeatPort(bridge, network)
 
     def amend_memberships(self, memberships: Memberships) -> None:
         """Mark the uplink VLANs that have a gateway, and add each heartbeat port to its VLAN."""
@@ -106,7 +111,7 @@ class LanPlan:
                 gateway_tags[location.bridge, end].add(self._tags[location.network])
         for port, tags in gateway_tags.items():
             memberships[port] = [member._replace(gateway=member.tag in tags) for member in memberships[port]]
-        for uplink, (bridge, network) in self.watched.items():
+        for uplink, (bridge, network) in self._heartbeat_ports.items():
             membership = Membership(self._tags[network], None, flood=False, learn=False, gateway=True)
             memberships[bridge, heartbeat_end(uplink)].append(membership)
 
@@ -120,7 +125,7 @@ class LanPlan:
     def _gateway(self, location: _GatewayLocation, ofport: int) -> LanGateway:
         topology = self._topology
         network = location.network
-        gateways = routed_subnets(topology.networks[network]).values()
+        addresses = routed_subnets(topology.networks[network]).values()
         preferred_peers = None
         if location.contest is not None:
             preferred_peers = frozenset(peer.mark for peer in location.contest.earlier)
@@ -131,7 +136,7 @@ class LanPlan:
             vid=self._vid(location.uplink, network),
             gateway=mac_number(topology.gateway_mac(network)),
             mac=mac_number(topology.lan_gateway_mac(network, location.uplink)),
-            addresses=tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
+            addresses=tuple(sorted((address.version, int(address)) for address in addresses)),
             before=preferred_peers,
         )
 
@@ -141,7 +146,7 @@ class LanPlan:
 
     def watches(self, bridge: str, ofports: PortNumbers, election: Election) -> Iterator[LanWatch]:
         """Yield the port numbers, VLANs and MAC address for the heartbeats of each uplink of a bridge."""
-        for uplink, (uplink_bridge, port_network) in self.watched.items():
+        for uplink, (uplink_bridge, port_network) in self._heartbeat_ports.items():
             heartbeat_port = ofports.get((bridge, heartbeat_end(uplink)))
             uplink_port = ofports.get((bridge, uplink))
             if uplink_bridge == bridge and heartbeat_port is not None and uplink_port is not None:
@@ -159,14 +164,16 @@ class LanPlan:
         contests = {
             location.network: location.contest for location in self._locations if location.uplink == uplink
         }
-        _, port_network = self.watched[uplink]
-        networks = contests.keys() & election.of(uplink).heartbeat_networks
-        if not networks:
+        port_network = self._heartbeat_ports[uplink].network
+        gateway_networks = contests.keys()
+        chosen = gateway_networks & election.of(uplink).heartbeat_networks
+        if not chosen:
             outside = [network for network, contest in contests.items() if contest and contest.translates]
-            networks.add(default_heartbeat_network(outside, port_network))
+            chosen.add(default_heartbeat_network(outside, port_network))
         if election.has_older_peers:
-            networks.add(port_network)
-        return networks & contests.keys()
+            chosen.add(port_network)
+        # An added network counts only if the uplink has a gateway in it.
+        return chosen & gateway_networks
 
 
 class _HeartbeatSender(NamedTuple):
@@ -182,8 +189,9 @@ def own_election(layout: Topology, elections: Mapping[str, Election]) -> Electio
 
 @step(routing_layout, routing_links)
 def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str, str]]:
-    watched = lan_gateways(layout, links).watched
-    return [(uplink, links.attached[network][uplink]) for uplink, network in watched.items()]
+    """Return (uplink, bridge) for each uplink that sends heartbeats, on any host."""
+    port_networks = lan_gateways(layout, links).watched
+    return [(uplink, links.attached[network][uplink]) for uplink, network in port_networks.items()]
 
 
 @step(_all_heartbeat_uplinks, local_layout, own_election, compare=True)

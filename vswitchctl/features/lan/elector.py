@@ -45,19 +45,24 @@ def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]
 
     The first outside network is preferred, so that the loss of another network cannot disturb NAT.
     """
-    fallback = (set(current) & seat.contests.keys()) or {seat.default_network}
-    peers = {network: set[str]() for network in sorted(seat.contests)}
+    current_or_default = (set(current) & seat.contests.keys()) or {seat.default_network}
+    peers_by_network = {network: set[str]() for network in sorted(seat.contests)}
     for network, peer in reach.reached:
-        if network in peers:
-            peers[network].add(peer)
-    remaining = set[str]().union(*peers.values())
-    preferred = seat.outside or fallback
+        if network in peers_by_network:
+            peers_by_network[network].add(peer)
+    uncovered_peers = set[str]().union(*peers_by_network.values())
+    preferred = seat.outside or current_or_default
+
+    def merit(network: str) -> tuple[int, bool]:
+        """Rank a network by the peers that it adds. A preferred network wins a tie."""
+        return len(peers_by_network[network] & uncovered_peers), network in preferred
+
     chosen = set()
-    while remaining:
-        best = max(peers, key=lambda name: (len(peers[name] & remaining), name in preferred))
+    while uncovered_peers:
+        best = max(peers_by_network, key=merit)
         chosen.add(best)
-        remaining -= peers[best]
-    return frozenset(chosen or fallback)
+        uncovered_peers -= peers_by_network[best]
+    return frozenset(chosen or current_or_default)
 
 
 def apply_reach(
@@ -66,18 +71,19 @@ def apply_reach(
     """Return the state of an uplink after probes. `older_hosts` lists the hosts that run release 0.9.0."""
     # If the next hop is silent too, the fault is probably on this host, so the peers keep their places.
     unreached = {(network, peer) for network, peer in reach.missing if network not in reach.isolated}
+    # Release 0.9.0 listens only in the network `seat.watched`, so it hears no heartbeats without that VLAN.
     deaf = {
         peer
         for network, peer in reach.missing
         if network == seat.watched and peer in seat.places and seat.places[peer].host in older_hosts
     }
-    working = state.working | {network for network, _ in reach.reached}
+    ever_worked = state.working | {network for network, _ in reach.reached}
     return replace(
         state,
         heartbeat_networks=choose_heartbeat_networks(seat, reach, state.heartbeat_networks),
         unreached=frozenset(unreached),
         deaf=frozenset(deaf),
-        working=working & seat.outside,
+        working=ever_worked & seat.outside,
     )
 
 
@@ -91,11 +97,11 @@ def remember_heartbeats(
     """
     remembered = set[tuple[str, int]]()
     for network in seat.outside - {seat.default_network}:
-        earlier = [sender for name, sender in state.remembered if name == network]
+        last_senders = [sender for name, sender in state.remembered if name == network]
         for peer in seat.peers(network):
             senders = ids_of(peer.mark, heard)
             if not senders and peer.uplink not in reach.gone:
-                senders = ids_of(peer.mark, earlier)
+                senders = ids_of(peer.mark, last_senders)
             remembered.update((network, sender) for sender in senders)
     return frozenset(remembered)
 
@@ -110,7 +116,9 @@ def _awaits_peers(seat: Seat, snapshot: Snapshot) -> bool:
     heard = seat.heard(snapshot)
     peers = {peer for network in seat.contests for peer in seat.peers(network)}
     silent = {peer.uplink for peer in peers if heard_standing(peer.mark, heard) is None}
-    return bool(silent if reach is None else silent & reach.unheard)
+    if reach is None:  # Without results of probes, any silent peer may be alive.
+        return bool(silent)
+    return bool(silent & reach.unheard)
 
 
 def _interrupted_heartbeats(after: Pass, pass_changes: PassChanges) -> list[PortKey]:
@@ -144,8 +152,9 @@ class Elector(Worker, Watcher):
         self._upgrades: dict[str, Hold] = {}
         self._lock = threading.Lock()
         self._connected_bridges = frozenset[str]()
-        self._interruptions = deque[PortKey]()
-        self._interrupted = set[PortKey]()
+        # The reconcile loop queues the interrupted heartbeat ports, and each update takes them over.
+        self._queued_interruptions = deque[PortKey]()
+        self._interrupted_ports = set[PortKey]()
         self._is_first_update = True
         context.subscribe(self._wake_if_seated)
 
@@ -164,7 +173,7 @@ class Elector(Worker, Watcher):
                 self._elect_all(self._loop.snapshot())
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        self._interruptions.extend(_interrupted_heartbeats(after, pass_changes))
+        self._queued_interruptions.extend(_interrupted_heartbeats(after, pass_changes))
         if self._is_first_update or self._timers or (after.ovs is not None and after.ovs.heard):
             self.wake()
 
@@ -178,25 +187,26 @@ class Elector(Worker, Watcher):
     def _elect_all(self, snapshot: Snapshot) -> float | None:
         """Publish the elections, and return the seconds until a timer ends."""
         intent = self._loop.read_intent()
-        seats: dict[str, list[Seat]] = {}
-        for seat in list_seats(intent, self._loop.host):
-            seats.setdefault(seat.uplink.topology, []).append(seat)
+        all_seats = list(list_seats(intent, self._loop.host))
+        seats_by_topology: dict[str, list[Seat]] = {}
+        for seat in all_seats:
+            seats_by_topology.setdefault(seat.uplink.topology, []).append(seat)
         now = time.monotonic()
-        bridges = {seat.uplink.port.bridge for topology_seats in seats.values() for seat in topology_seats}
+        bridges = {seat.uplink.port.bridge for seat in all_seats}
         connected = frozenset(filter(self._is_connected, bridges))
         # Take the entries one by one, because the thread of the reconcile loop may append more meanwhile.
-        self._interrupted = {self._interruptions.popleft() for _ in range(len(self._interruptions))}
-        if self._interrupted:
+        queued = self._queued_interruptions
+        self._interrupted_ports = {queued.popleft() for _ in range(len(queued))}
+        if self._interrupted_ports:
             self.wake()  # The probation begins with the next update.
         elections = {
-            name: self._elect(intent[name], topology_seats, snapshot, now)
-            for name, topology_seats in seats.items()
+            name: self._elect(intent[name], seats, snapshot, now) for name, seats in seats_by_topology.items()
         }
         self._is_first_update = False
         self._connected_bridges = connected
-        keys = {seat.key for topology_seats in seats.values() for seat in topology_seats}
+        keys = {seat.key for seat in all_seats}
         self._timers = {key: timers for key, timers in self._timers.items() if key in keys}
-        self._upgrades = {name: hold for name, hold in self._upgrades.items() if name in seats}
+        self._upgrades = {name: hold for name, hold in self._upgrades.items() if name in seats_by_topology}
         self._loop.submit(ELECTIONS, elections)
         self._file.save(elections)
         deadlines = [hold.until for hold in self._upgrades.values()]
@@ -241,6 +251,10 @@ class Elector(Worker, Watcher):
         """Return the state with the standing and the handicaps that follow from missing VLANs.
 
         `is_mixed` is true if some other hosts run release 0.9.0.
+
+        An outside network is faulty if nothing replies in it. It is lacking if the uplink lacks one of the
+        inside networks behind it, which may make it faulty too. The timers turn faulty networks into unfit
+        ones, whose NAT the uplink leaves to its peers.
         """
         timers = self._timers[seat.key]
         reach = snapshot.fact(REACH).get(seat.key, Reach())
@@ -250,7 +264,8 @@ class Elector(Worker, Watcher):
             # Release 0.9.0 takes every gateway from a host that steps back, although it may lack the same
             # VLAN. An uplink therefore steps back only for an outside network that has worked before.
             lacking &= state.unfit
-            faulty = seat.outside if (lacking or (faulty & state.working)) else set()
+            has_lost_working_network = bool(faulty & state.working)
+            faulty = seat.outside if lacking or has_lost_working_network else set()
         is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
         for network in lacking:
             # If all hosts have lost the VLAN, moving the gateway would not help. The active host therefore
@@ -277,19 +292,20 @@ class Elector(Worker, Watcher):
         if timers.is_returning(now, is_away=in_maintenance or is_down):
             state = replace(state, standing=Standing.MAINTENANCE if in_maintenance else Standing.RETURNING)
         # The standings after CUT_OFF are RETURNING and MAINTENANCE, and a higher one is worse.
-        is_leaving = state.standing > max(before.standing, Standing.CUT_OFF)
+        is_leaving = state.standing > Standing.CUT_OFF and state.standing > before.standing
+        newly_unfit = state.unfit - before.unfit
         is_pinned = timers.is_pinned(
             now,
             cannot_listen=is_down or (state.is_pinned and not has_port),
             awaits_peers=state.is_pinned and _awaits_peers(seat, snapshot),
-            steps_back=is_leaving or bool((state.unfit - before.unfit) & state.active),
+            steps_back=is_leaving or bool(newly_unfit & state.active),
             is_active=bool(state.active),
         )
         return replace(state, is_pinned=is_pinned)
 
     def _has_lost_switch(self, seat: Seat) -> bool:
         port = seat.heartbeat_port
-        return port in self._interrupted or not self._is_connected(port.bridge)
+        return port in self._interrupted_ports or not self._is_connected(port.bridge)
 
     def _is_connected(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)

@@ -39,7 +39,9 @@ def gateways_of(topology: Topology, host: str, home: str) -> tuple[Gateway, ...]
     if not topology.routers:
         return ()
     # A VM or namespace affects the gateways only through the bridges at which a router's traffic enters.
-    return _list_gateways(infrastructure(topology), host, home, frozenset(wires(topology).entries.items()))
+    # They are passed as a frozen set, because the cache compares frozen sets by value.
+    router_bridges = frozenset(wires(topology).entries.items())
+    return _list_gateways(infrastructure(topology), host, home, router_bridges)
 
 
 @derived(*GRAPH)
@@ -54,7 +56,7 @@ def _find_gateways(
 ) -> Iterator[Gateway]:
     links = wires(topology)
     hosts = daemons(topology)
-    orders, watched = lan_gateways(topology, links)
+    orders, heartbeat_uplinks = lan_gateways(topology, links)
 
     def is_local(node: str) -> bool:
         return node in hosts and is_here(hosts[node], host, home)
@@ -64,25 +66,28 @@ def _find_gateways(
         """Return the uplinks that the spanning tree does not block. Blocked uplinks carry no heartbeats."""
         return frozenset[str]().union(*entries(topology, network, links).values())
 
+    def list_candidates(network: str) -> list[Candidate]:
+        """Return the uplinks that can run a network's gateway, or none if this host has no part in it."""
+        order = orders.get(network, ())
+        if not any(map(is_local, order)):
+            return []
+        # A node's host is empty if the topology lists no hosts.
+        return [
+            Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink))
+            for uplink in order
+            if uplink in heartbeat_uplinks and uplink in used_uplinks(network)
+        ]
+
     for network, router in links.routers.items():
         addresses = routed_subnets(topology.networks[network]).values()
         bridges = tuple(sorted(filter(is_local, router_bridges.get(router, ()))))
         if not addresses or not bridges:
             continue
         gateway = Gateway(network, str(next(iter(addresses))), bridges)
-        order = orders.get(network, ())
-        candidates = []
-        if any(map(is_local, order)):
-            for uplink in order:
-                if uplink in watched and uplink in used_uplinks(network):
-                    candidates.append(Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink)))
-        local_candidate = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
-        if local_candidate is not None:
-            lans = links.lans[network]
-            peers = (
-                peer
-                for peer in candidates
-                if peer != local_candidate and lans[peer.uplink] == lans[local_candidate.uplink]
-            )
-            gateway = gateway._replace(own=local_candidate, peers=tuple(peers))
+        candidates = list_candidates(network)
+        own = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
+        if own is not None:
+            lan_of = links.lans[network]
+            peers = [peer for peer in candidates if peer != own and lan_of[peer.uplink] == lan_of[own.uplink]]
+            gateway = gateway._replace(own=own, peers=tuple(peers))
         yield gateway

@@ -42,12 +42,12 @@ def remaining_gateways(loop: LoopHandle) -> list[RemainingGateway]:
         for gateway in snapshot.last_pass.desired.answered
         if Section.NETWORKS.has(gateway.owner.entity)
     }
-    remaining = []
     if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
         return [
             RemainingGateway(topology, network, is_moving=True, reason="the state of its switch is unknown")
             for topology, network in sorted(seats)
         ]
+    remaining = []
     for topology, network in sorted(active):
         is_moving, reason = _outlook(seats.get((topology, network)), network, snapshot)
         remaining.append(RemainingGateway(topology, network, is_moving, reason))

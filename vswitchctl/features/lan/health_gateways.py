@@ -112,6 +112,7 @@ def _silent_peers(gateway: Gateway, heard: Collection[int]) -> list[Candidate]:
 
 
 def _view(topology: Topology, gateway: Gateway) -> partial[HealthView]:
+    """Return a constructor of the gateway's health view, which still needs the health."""
     entity = Section.NETWORKS.id(gateway.network)
     return partial(HealthView, topology=topology.name, entity=entity, kind="gateway", name=gateway.address)
 
@@ -153,7 +154,8 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     # A standby host takes over when the heartbeats of a preferred host stop, even if that host still runs.
     for peer in _silent_peers(gateway, heard):
         is_alive = peer.uplink in reach.unheard and (network, peer.uplink) in reach.reached
-        if is_active and contest.translates and is_alive and peer in contest.earlier:
+        is_peer_active_too = is_alive and peer in contest.earlier
+        if is_active and contest.translates and is_peer_active_too:
             return view(
                 reason=f"hosts {peer.host} and {local.host} both perform NAT in network {network}, which "
                 f"breaks connections: host {local.host} receives no heartbeats from host {peer.host}, "

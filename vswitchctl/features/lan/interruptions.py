@@ -10,7 +10,7 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.election import penalty
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.features.lan.shared_routers import find_failover_orders
-from vswitchctl.model.document.placement import placement
+from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.model.topology import Topology
@@ -36,11 +36,12 @@ def gateway_interruptions(change: HostChange) -> Iterator[InterruptionView]:
         new_name = _new_name(before, after, network)
         if new_name is None:
             continue
-        successor = _predict_host(after, new_name, seats.get((before.name, network)), network, snapshot)
+        seat = seats.get((before.name, network))
+        successor = _predict_host(after, seat, snapshot, old_name=network, new_name=new_name)
         entity = Section.NETWORKS.id(new_name)
-        # The other entries are the floating IPs of routers. An empty successor means that none is known.
+        # A network owns its gateway, whereas a router owns its floating IPs.
         network_gateways = [gateway for gateway in gateways if Section.NETWORKS.has(gateway.owner.entity)]
-        if network_gateways and successor not in ("", host):
+        if network_gateways and successor and successor != host:
             yield InterruptionView(
                 kind=InterruptionKind.GATEWAY_MOVES,
                 entity=entity,
@@ -80,27 +81,36 @@ def _new_name(before: Topology, after: Topology, network: str) -> str | None:
     return next((name for name in added if routed_subnets(after.networks[name]) == gateways), None)
 
 
-def _predict_host(after: Topology, new_name: str, seat: Seat | None, network: str, snapshot: Snapshot) -> str:
-    """Return the active gateway host after the change, if every host stays as fit as it is now."""
+def _predict_host(
+    after: Topology, seat: Seat | None, snapshot: Snapshot, *, old_name: str, new_name: str
+) -> str | None:
+    """Return the active gateway host after the change, if every host stays as fit as it is now.
+
+    `old_name` and `new_name` are the network's names before and after the change. Return None if no host is
+    left to run the gateway.
+    """
     hosts = [candidate.host for candidate in find_failover_orders(after).get(new_name, ())]
     if seat is None:
-        return hosts[0] if hosts else ""
-    contest = seat.contests[network]
-    ranking = seat.ranking(network, snapshot)
+        return hosts[0] if hosts else None
+    contest = seat.contests[old_name]
+    ranking = seat.ranking(old_name, snapshot)
+    candidates = (contest.own, *seat.peers(old_name))
+    for candidate in candidates:
+        if candidate not in ranking and candidate.host in hosts:
+            hosts.remove(candidate.host)  # The host is out of the election at present.
     penalties = {}
-    for candidate in (contest.own, *seat.peers(network)):
+    for candidate in candidates:
         if candidate in ranking:
             weight = penalty(contest, candidate, seat.state(snapshot), seat.heard(snapshot))
-            penalties[candidate.host] = weight or 0
-        elif candidate.host in hosts:
-            hosts.remove(candidate.host)  # The host is out of the election at present.
+            penalties[candidate.host] = 0 if weight is None else weight
     # Among equal penalties, the first host in the new failover order wins.
-    return min(hosts, key=lambda host: penalties.get(host, 0), default="")
+    return min(hosts, key=lambda host: penalties.get(host, 0), default=None)
 
 
 def _local_macs(topology: Topology, network: str, host: str) -> set[int]:
     places = placement(topology)
-    uplinks = [uplink for uplink in wires(topology).lans.get(network, {}) if places.get(uplink) in ("", host)]
+    lan_uplinks = wires(topology).lans.get(network, {})
+    uplinks = [uplink for uplink in lan_uplinks if places.get(uplink) in (HOME, host)]
     return {mac_number(topology.lan_gateway_mac(network, uplink)) for uplink in uplinks}
 
 

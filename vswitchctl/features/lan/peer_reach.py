@@ -136,7 +136,8 @@ class PeerProber(Worker, Watcher):
         """
         first = self._ask(paths, snapshot)
         reached_first = {path for path, has_replied in first.items() if has_replied}
-        second = first if len(reached_first) == len(paths) else self._ask(paths, snapshot)
+        all_replied = len(reached_first) == len(paths)
+        second = first if all_replied else self._ask(paths, snapshot)
         reached_second = {path for path, has_replied in second.items() if has_replied}
         reached = reached_first | reached_second
         probed_twice = first.keys() & second.keys()

@@ -54,7 +54,8 @@ class RoleChanges(Watcher):
                 for seat in list_seats(self._loop.read_intent(), self._loop.host)
                 for network in seat.contests
             }
-            for owner, bridge in sorted(active ^ self._active):
+            taken_or_left = active ^ self._active
+            for owner, bridge in sorted(taken_or_left):
                 network = Section.NETWORKS.name_of(owner.entity)
                 seat = seats.get((bridge, network))
                 if (owner, bridge) in active:
@@ -94,11 +95,13 @@ def _is_starting(seat: Seat, snapshot: Snapshot) -> bool:
 
 
 def _why_left(seat: Seat | None, network: str, snapshot: Snapshot) -> str:
-    if seat is not None and seat.is_unplugged(snapshot):
+    if seat is None:
+        return "the topology has changed"
+    if seat.is_unplugged(snapshot):
         return f"its uplink {seat.uplink.name} has no carrier"
-    if seat is not None and _is_starting(seat, snapshot):
+    if _is_starting(seat, snapshot):
         return "its Open vSwitch has stopped or lost its flows"
-    if seat is None or seat.ranking(network, snapshot)[0] == seat.contests[network].own:
+    if seat.ranking(network, snapshot)[0] == seat.contests[network].own:
         return "the topology has changed"
     contest = seat.contests[network]
     successor = seat.ranking(network, snapshot)[0].host

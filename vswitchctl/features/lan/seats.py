@@ -102,6 +102,7 @@ def seats_by_network(intent: Intent, host: str) -> dict[tuple[str, str], Seat]:
 @derived(*GRAPH)
 def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -> tuple[Seat, ...]:
     links = wires(topology, failed)
+    # `watched` maps each uplink that sends heartbeats to the network that release 0.9.0 uses for them.
     orders, watched = lan_gateways(topology, links)
     places = layout_of(topology, home).uplinks
     outside = outside_networks(topology)

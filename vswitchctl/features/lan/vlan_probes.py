@@ -55,6 +55,7 @@ class VlanPath(NamedTuple):
 
 
 PathKey = tuple[str, str, PortKey, int | None, str, PortKey, int | None]
+"""The topology and network, the local port and VLAN ID, and the peer's uplink, port and VLAN ID."""
 
 
 def probe_paths(
@@ -65,43 +66,52 @@ def probe_paths(
     Each batch of probes ends with a self-test of the local switch. If the self-test fails, the batch's
     unanswered paths are omitted, because the fault may be local.
     """
-    tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
+    path_by_token = {os.urandom(TOKEN_SIZE): path for path in paths}
     # This maps the token of each self-test to the tokens of the probes that were sent with it.
-    local_probes: dict[bytes, list[bytes]] = {}
+    self_tests: dict[bytes, list[bytes]] = {}
     received = set[bytes]()
     changed = threading.Condition()
 
     def receive(packet: PacketIn) -> None:
         token = token_of(packet.data)
-        if token in tokens or token in local_probes:
+        if token in path_by_token or token in self_tests:
             with changed:
                 received.add(token)
                 changed.notify()
 
-    waiting = deque(tokens)
+    def send(batch: list[bytes]) -> None:
+        for bridge in {path_by_token[token].uplink.port.bridge for token in batch}:
+            self_test = os.urandom(TOKEN_SIZE)
+            sent = [token for token in batch if path_by_token[token].uplink.port.bridge == bridge]
+            self_tests[self_test] = sent
+            requests = [_request(path_by_token[token], ofports, token) for token in sent]
+            openflow.send_frames(bridge, [*requests, local_probe(self_test)])
+
+    waiting = deque(path_by_token)
     deadline = time.monotonic() + timeout
     with openflow.listening(Opcode.VLAN_PROBE, receive):
         while waiting and time.monotonic() < deadline:
             batch = [waiting.popleft() for _ in range(min(len(waiting), MAX_PROBES_PER_ROUND))]
-            for bridge in {tokens[token].uplink.port.bridge for token in batch}:
-                local_token = os.urandom(TOKEN_SIZE)
-                sent = [token for token in batch if tokens[token].uplink.port.bridge == bridge]
-                local_probes[local_token] = sent
-                requests = [_request(tokens[token], ofports, token) for token in sent]
-                openflow.send_frames(bridge, [*requests, local_probe(local_token)])
+            send(batch)
             with changed:
-                changed.wait_for(lambda: received.issuperset(tokens), ROUND_INTERVAL)
+                changed.wait_for(lambda: received.issuperset(path_by_token), ROUND_INTERVAL)
             # Queue the unanswered probes of this batch again, behind those that are still waiting.
             waiting = deque(token for token in (*waiting, *batch) if token not in received)
-    attempts = Counter[bytes]()
-    for local_token, sent in local_probes.items():
-        if local_token in received:
-            attempts.update(sent)
+    attempts = _count_attempts(self_tests, received)
     return {
         path.key: token in received
-        for token, path in tokens.items()
+        for token, path in path_by_token.items()
         if token in received or attempts[token] >= MIN_ATTEMPTS
     }
+
+
+def _count_attempts(self_tests: Mapping[bytes, list[bytes]], received: Collection[bytes]) -> Counter[bytes]:
+    """Count how often each probe was sent together with a self-test that passed."""
+    attempts = Counter[bytes]()
+    for self_test, sent in self_tests.items():
+        if self_test in received:
+            attempts.update(sent)
+    return attempts
 
 
 def _request(path: VlanPath, ofports: Mapping[PortKey, int], token: bytes) -> PacketOut:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial
+from typing import NamedTuple
 
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
@@ -15,6 +16,7 @@ from vswitchctl.features.libvirt_networks.network_state import (
     is_name_taken,
     needs_definition,
 )
+from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
@@ -23,8 +25,17 @@ from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_li
 LOG = logging.getLogger(__name__)
 
 
+class _Change(NamedTuple):
+    """One call to libvirt, and the UUIDs of the networks that have a problem if the call fails."""
+
+    uuids: list[str]
+    run: Callable[[], None]
+
+
 class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
     """Defines the networks in each reachable libvirt, and deletes unused obsolete ones. The key is the UUID.
+
+    The value None stands for an obsolete network.
 
     A problem does not fail the topology, because the namespaces and the declared VMs work without libvirt's
     networks.
@@ -79,40 +90,49 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
                 problems[network.uuid] = Problem("pending", str(obstacle))
         has_changed = False
         for uri in sorted(set(driver.uris) - domains.silent.keys()):
-            changes: dict[tuple[str, ...], Callable[[], None]] = {
-                (network.uuid,): partial(driver.define_network, uri, network)
-                for network in networks
-                if needs_definition(network, uri, domains) and not is_name_taken(network, uri, domains)
-            }
-            unused = [
-                obsolete.uuid
-                for obsolete, users in find_obsolete_networks((), domains)
-                if obsolete.uri == uri and not users and difference.get(obsolete.uuid, obsolete) is None
-            ]
-            if unused:
-                changes[tuple(unused)] = partial(driver.remove_networks, uri, unused)
-            for uuids, change in changes.items():
+            for change in self._list_changes(uri, difference, domains):
                 try:
-                    change()
+                    change.run()
                     has_changed = True
                 except VswitchctlError as error:
-                    for uuid in uuids:
+                    for uuid in change.uuids:
                         problems.setdefault(uuid, Problem("pending", str(error)))
         if has_changed:
             driver.refresh()  # libvirt sends no event when a port group changes.
         return problems
 
+    def _list_changes(
+        self, uri: str, difference: Mapping[str, ManagedLibvirtNetwork | None], domains: ObservedDomains
+    ) -> list[_Change]:
+        """Return the definitions that the libvirt at `uri` needs, and then the removal of unused networks."""
+        changes = []
+        for network in difference.values():
+            if network is None:
+                continue
+            if needs_definition(network, uri, domains) and not is_name_taken(network, uri, domains):
+                changes.append(_Change([network.uuid], partial(self._driver.define_network, uri, network)))
+        unwanted = {uuid for uuid, network in difference.items() if network is None}
+        unused = [
+            obsolete.uuid
+            for obsolete, users in find_obsolete_networks(wanted=(), domains=domains)
+            if obsolete.uri == uri and not users and obsolete.uuid in unwanted
+        ]
+        if unused:
+            changes.append(_Change(unused, partial(self._driver.remove_networks, uri, unused)))
+        return changes
+
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         return before.domains is not after.domains
 
     def describe_waiting(self, value: ManagedLibvirtNetwork | None) -> str:
-        return f"network '{value and value.name}' is not up to date in libvirt yet"
+        name = None if value is None else value.name
+        return f"network '{name}' is not up to date in libvirt yet"
 
 
 def remove_own_networks(driver: LibvirtDriver) -> None:
     """Delete the networks of all topologies from libvirt, except the networks that VMs still use."""
     driver.refresh()
-    for network, users in find_obsolete_networks((), driver.read()):
+    for network, users in find_obsolete_networks(wanted=(), domains=driver.read()):
         try:
             write_leases(network, ())
         except OSError as error:

@@ -39,6 +39,10 @@ class Mtu(NamedTuple):
     """The UUID of the device's VM, if the NIC is not in one of vswitchctl's libvirt networks."""
 
 
+_WRONG_MTU: Final = Mtu(0)
+"""This value differs from every wanted MTU, so a device that is reported with it gets corrected."""
+
+
 class _Original(NamedTuple):
     """The MTU of a TAP device before it was raised. A later device of that name has another ifindex."""
 
@@ -85,25 +89,25 @@ class DeviceMtus(HostSetting[str, Mtu]):
         for device, mtu in wanted.items():
             # A device that has just vanished needs no MTU.
             is_right = device not in sizes or sizes[device] == self._size_for(device, mtu, sizes[device])
-            observed[device] = mtu if is_right else Mtu(0)  # Size 0 differs from every wanted MTU.
+            observed[device] = mtu if is_right else _WRONG_MTU
         return observed
 
     def apply(self, difference: Mapping[str, Mtu | None], inputs: SettingInputs) -> dict[str, Problem]:
-        present = read_mtus(difference)
+        present_sizes = read_mtus(difference)
         sizes = dict[str, int]()
-        raised = dict[str, _Original]()
-        for device, size in present.items():
+        new_originals = dict[str, _Original]()
+        for device, present_size in present_sizes.items():
             mtu = difference[device]
             if mtu is None:  # The device is no longer managed.
                 sizes[device] = self._originals[device].size
                 continue
-            sizes[device] = self._size_for(device, mtu, size)
+            sizes[device] = self._size_for(device, mtu, present_size)
             if mtu.foreign_domain:
-                raised[device] = _Original(_ifindex(device), size)
-        self._replace_originals(raised | self._originals)  # An MTU that was saved earlier wins.
+                new_originals[device] = _Original(_ifindex(device), present_size)
+        # Save the original MTUs before changing them. An MTU that was saved earlier wins.
+        self._replace_originals(new_originals | self._originals)
         failures = set_mtus(sizes)
-        released = {device for device, mtu in difference.items() if mtu is None}
-        self._replace_originals({name: old for name, old in self._originals.items() if name not in released})
+        self._forget_originals({device for device, mtu in difference.items() if mtu is None})
         for device in sizes.keys() - failures.keys():
             LOG.info("set the MTU of device %s to %d", device, sizes[device])
         return {
@@ -119,11 +123,16 @@ class DeviceMtus(HostSetting[str, Mtu]):
             and bool(after.domains.domains or after.domains.networks)
         )
 
-    def _size_for(self, device: str, mtu: Mtu, present: int) -> int:
+    def _size_for(self, device: str, mtu: Mtu, present_size: int) -> int:
+        """Return the MTU to set. The device of a foreign VM never goes below its original MTU."""
         if not mtu.foreign_domain:
             return mtu.size
         original = self._originals.get(device)
-        return max(mtu.size, present if original is None else original.size)
+        original_size = present_size if original is None else original.size
+        return max(mtu.size, original_size)
+
+    def _forget_originals(self, released: set[str]) -> None:
+        self._replace_originals({name: old for name, old in self._originals.items() if name not in released})
 
     def _replace_originals(self, originals: dict[str, _Original]) -> None:
         """Replace the original MTUs, and save them if they have changed."""

@@ -32,6 +32,7 @@ from vswitchctl.topology.joined_nics import effective
 MAX_NAMED_VMS: Final = 5
 
 _ANY_MAC: Final = "52:54:00:00:00:00"
+"""The MAC address of an imagined new VM, for which the check looks for a free IP address."""
 
 
 def observe_ranges(snapshot: HealthSnapshot) -> Iterator[HealthView]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 
 from vswitchctl.features.libvirt_networks.network_state import (
     joining_nics,
@@ -36,12 +36,13 @@ The holder, which is the host whose record of a NIC counts, keeps its records du
 """
 
 _WARNING = ". Warning: "
+"""This text joins a warning to the message of an event. A message that contains it is also logged."""
 
 _NicKey = tuple[str, str]
 """The UUID of a VM and the MAC address of one of its NICs."""
 
 _TimerKey = tuple[str, str]
-"""The subject of a grace period: a NIC, a VM with its new host, or a topology with a refused claim."""
+"""The subject of a grace period: (VM, MAC address), (VM, new host) or (topology, text of a refused claim)."""
 
 
 class JoinedNicReporter(Worker, Watcher):
@@ -115,14 +116,7 @@ class JoinedNicReporter(Worker, Watcher):
         self._grace_starts = {
             key: since for key, since in self._grace_starts.items() if key in self._checked_timers
         }
-        # Removing a host from the cluster deletes its NIC records from the database.
-        # Cache the NIC records, so that the VMs keep their IP addresses if this host is removed.
-        self._cached_records |= {
-            key: record for key, record in records.effective.items() if key in local_nics
-        }
-        self._cached_records = {
-            key: record for key, record in self._cached_records.items() if key in local_nics
-        }
+        self._cache_records(records.effective, local_nics)
         running = {
             domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
         }
@@ -133,6 +127,14 @@ class JoinedNicReporter(Worker, Watcher):
         self._last_inputs = (domains, intent)
         self._last_arrivals = arrivals
         return self._seconds_until_next_deadline(started)
+
+    def _cache_records(self, records: Mapping[_NicKey, JoinedNic], local_nics: Container[_NicKey]) -> None:
+        """Keep the latest record of each local NIC, so that its VM keeps its IP addresses.
+
+        Removing a host from the cluster deletes its NIC records from the database.
+        """
+        latest = self._cached_records | {key: record for key, record in records.items() if key in local_nics}
+        self._cached_records = {key: record for key, record in latest.items() if key in local_nics}
 
     def _seconds_until_next_deadline(self, started: float) -> float | None:
         """Return when the next grace period ends, or None if there is none. The run began at `started`."""
@@ -151,9 +153,14 @@ class JoinedNicReporter(Worker, Watcher):
         if self.host not in location.reporters:
             belongs_to_another_host = location.reporters and location.is_away
             return domain.runs or not belongs_to_another_host
-        if domain.active:
-            return True
-        # From here on, the VM is stopped, and this host already has a record of the NIC.
+        return domain.active or self._should_report_stopped(nic, location)
+
+    def _should_report_stopped(self, nic: JoiningNic, location: NicLocation) -> bool:
+        """Return whether to keep the record that this host has of a stopped VM's NIC.
+
+        `location.holder` is the host whose record counts, and `location.host` is the host to which the VM's
+        migrations have led.
+        """
         if location.holder != self.host:
             return not location.is_away
         if location.host == self.host:
@@ -162,10 +169,12 @@ class JoinedNicReporter(Worker, Watcher):
             if not claimants or claimants <= self.store.disputed_hosts(nic.topology, nic.domain):
                 return True
         elif location.host not in location.reporters:
+            # Keep the record, because the new host has none.
             # The VM may no longer exist on its new host, for example because it was transient there.
             if location.is_missing and self._has_grace_period_elapsed((nic.domain, location.host)):
                 self.store.withdraw_handover(nic.topology, location.node)
             return True
+        # Another host has a record too. If the VM is away, give way to that host after the grace period.
         return location.is_away and not self._has_grace_period_elapsed((nic.domain, nic.mac))
 
     def _record_join_events(self, intent: Intent) -> None:

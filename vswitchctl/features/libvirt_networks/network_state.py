@@ -144,9 +144,10 @@ def find_obstacle(
     """Return why the daemon cannot even try to define a network in each libvirt, or None if it can."""
     reachable_uris = [uri for uri in uris if uri not in domains.silent]
     if not reachable_uris:
-        return Conflict(
-            next(iter(domains.silent.values()), "the daemon is not configured to connect to libvirt")
-        )
+        first_error = next(iter(domains.silent.values()), None)
+        if first_error is None:
+            return Conflict("the daemon is not configured to connect to libvirt")
+        return Conflict(first_error)
     if any(is_name_taken(network, uri, domains) for uri in reachable_uris):
         return Conflict(
             f"libvirt already has a network named '{network.name}' that vswitchctl did not create",

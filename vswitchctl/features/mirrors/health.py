@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from functools import partial
 
 from vswitchctl.diagnostics.health.causes import host_causes
@@ -19,6 +19,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.health import Health, HealthView, switch_cause
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -35,6 +36,7 @@ def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
         return []
     links = wires(topology, stored.failed)
     local = {node for node, place in daemons(topology).items() if is_here(place, host, stored.home)}
+    # The local sources are grouped by their sensor, and then by their bridge.
     by_sensor: dict[str, dict[str, list[MirrorSource]]] = {source.mirror.to: {} for source in sources}
     for source in sources:
         bridge = links.attached[source.network].get(source.name, "")
@@ -59,16 +61,16 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
         HealthView, topology=topology.name, entity=Section.NODES.id(bridge), kind="mirror", name=sensor.end
     )
     cause = f"mirror:{topology.name}/{sensor.end}:{bridge}"
-    fault = partial(view, cause=cause, source=stored.sources.get(sources[0].entity))
+    fault_view = partial(view, cause=cause, source=stored.sources.get(sources[0].entity))
     others = f" and {len(sources) - 1} more" if len(sources) > 1 else ""
     lost = f"sensor {sensor.end} receives no packets of {sources[0].name}{others}"
     if not sensor.is_reachable_from(bridge):
         reason = f"{lost}, because no link or tunnel leads from bridge {bridge} to bridge {sensor.bridge}"
-        return fault(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
+        return fault_view(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
     tunnel = sensor.find_failed_tunnel(bridge, stored.failed)
     if tunnel:
         near_bridge, far_bridge = tunnel
-        return fault(
+        return fault_view(
             health=Health.DOWN,
             reason=f"{lost}, because the tunnel from bridge {near_bridge} to bridge {far_bridge} is down",
             remedy="Repair the tunnel. To find the cause, run: vswitchctl doctor",
@@ -79,7 +81,7 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
         problem = find_mtu_problem(topology, mtus, source, bridge, sensor)
         if problem:
             reason, remedy = problem
-            return fault(health=Health.DEGRADED, reason=reason, remedy=_as_sentence(remedy))
+            return fault_view(health=Health.DEGRADED, reason=reason, remedy=_as_sentence(remedy))
     return view(health=Health.OK)
 
 
@@ -97,6 +99,15 @@ def _find_vm_fault(domain: Domain, mac: str) -> str:
                 return "its link is down"
             return ""
     return "its VM does not have this NIC"
+
+
+def _find_port_fault(ports: Sequence[PortKey], down: Container[PortKey]) -> str:
+    """Return why a sensor's ports on its bridge cannot deliver, or '' if they can."""
+    if not ports:
+        return "it is not connected to its bridge"
+    if any(port in down for port in ports):
+        return "its link is down"
+    return ""
 
 
 class MirrorObserver:
@@ -126,10 +137,12 @@ class MirrorObserver:
         )
         node_name, mac = split_end(sensor.end)
         node = topology.nodes[node_name]
-        libvirt = snapshot.last_pass.domains
+        observed = snapshot.last_pass.domains
         fault = ""
-        for domain in libvirt.domains if libvirt else ():
-            if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid):
+        if observed and isinstance(node, Vm):
+            for domain in observed.domains:
+                if node.domain not in (domain.name, domain.uuid):
+                    continue
                 if domain.active and not domain.runs:
                     return view(
                         health=Health.INACTIVE, reason=f"sensor {sensor.end} is starting or migrating"
@@ -138,16 +151,13 @@ class MirrorObserver:
         ovs = read_switch(self._sources.loop, stored, placement(topology)[sensor.bridge])
         if ovs is None:
             return view(health=Health.UNCHECKED, reason=f"the port of sensor {sensor.end} cannot be read")
-        behind = self._sources.read_names().port_peers
+        end_by_port = self._sources.read_names().port_peers
         ports = [
             key
             for key, ofport in ovs.ofports.items()
-            if key.bridge == sensor.bridge and behind.get((key.bridge, ofport)) == sensor.end
+            if key.bridge == sensor.bridge and end_by_port.get((key.bridge, ofport)) == sensor.end
         ]
-        if not fault and not ports:
-            fault = "it is not connected to its bridge"
-        if not fault and any(key in ovs.down for key in ports):
-            fault = "its link is down"
+        fault = fault or _find_port_fault(ports, ovs.down)
         if not fault:
             return view(health=Health.OK)
         return view(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Network, ip_network
 
 from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targets
@@ -73,11 +73,11 @@ def _suggest_outside_network(subject: Subject, router: Router) -> str:
 def _check_outside_network(subject: Subject, name: str, router: Router, network: Network) -> Iterator[Issue]:
     path: Path = ("routers", name, "outside")
     outside = router.outside
-    joined = router_of(subject.topology).get(outside or "")
-    if joined is not None:
+    inside_router = router_of(subject.topology).get(outside or "")
+    if inside_router is not None:
         message = (
-            f"network '{outside}' cannot be an outside network, because router '{joined}' lists it under "
-            "'networks'"
+            f"network '{outside}' cannot be an outside network, because router '{inside_router}' lists it "
+            "under 'networks'"
         )
         yield Issue(
             path,
@@ -130,14 +130,14 @@ def check_routed_prefixes(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def addresses(subject: Subject) -> Iterator[Issue]:
+def _check_outside_addresses(subject: Subject) -> Iterator[Issue]:
     """Check that each NAT address belongs to one router, and is otherwise unused in the outside network."""
     topology = subject.topology
-    shared = group_routers_by_outside_network(topology)
-    if not shared:
+    routers_by_network = group_routers_by_outside_network(topology)
+    if not routers_by_network:
         return
     occupied = _OccupiedAddresses(subject)
-    for network, names in shared.items():
+    for network, names in routers_by_network.items():
         # Record the first router that uses each address. NAT pools are small, so the dictionary stays small.
         router_by_address: dict[int, str] = {}
         for name in names:
@@ -149,7 +149,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
                 if key == "floating":
                     path = (*path, str(IPv4Address(addresses.first)))
                 yield from occupied.issues(network, addresses, path)
-                yield from _check_address_range(subject, router, inner, addresses, path)
+                yield from _check_address_range(subject, router, inner, addresses, key, path)
                 yield from _check_reuse(addresses, key, path, router_by_address, key_by_address)
                 for number in range(addresses.first, addresses.last + 1):
                     key_by_address.setdefault(number, key)
@@ -266,7 +266,7 @@ def _format_range(addresses: Range) -> str:
 
 
 def _check_address_range(
-    subject: Subject, router: Router, inner: _InnerSubnets, addresses: Range, path: Path
+    subject: Subject, router: Router, inner: _InnerSubnets, addresses: Range, key: str, path: Path
 ) -> Iterator[Issue]:
     """Check that NAT addresses are unicast host addresses, and are not in the router's inside networks."""
     first = IPv4Address(addresses.first)
@@ -283,8 +283,7 @@ def _check_address_range(
     outer = subject.network(router.outside or "")
     if outer is None:
         return
-    is_floating = path[-2:-1] == ("floating",)  # Such a path ends with 'floating' and the address.
-    if is_floating and str(first) in outer.gateway:
+    if key == "floating" and str(first) in outer.gateway:
         message = (
             f"address {first} cannot be a floating IP, because it is the gateway address of network "
             f"'{router.outside}'"
@@ -308,13 +307,14 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
 
     NAT needs an uplink to the outside network. Without NAT, the endpoint cannot reach the inside networks.
     """
-    shared = group_routers_by_outside_network(subject.topology)
-    if not shared or not subject.topology.hosts:
+    outside_networks = group_routers_by_outside_network(subject.topology)
+    if not outside_networks or not subject.topology.hosts:
         return
     places = placement(subject.topology)
+    # An uplink without a known host is listed as None.
     uplink_hosts = {
         network: {places.get(uplink) for uplink in uplinks_of(subject.topology, network)}
-        for network in shared
+        for network in outside_networks
     }
     for placed in subject.interfaces:
         network = placed.interface.network
@@ -331,6 +331,13 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
                 f"move the endpoint to host {' or '.join(sorted(filter(None, hosts)))}",
                 "warning",
             )
+    yield from _check_joining_hosts(subject, places, uplink_hosts)
+
+
+def _check_joining_hosts(
+    subject: Subject, places: Mapping[str, str], uplink_hosts: Mapping[str, set[str | None]]
+) -> Iterator[Issue]:
+    """Warn if VMs can join an outside network on a host that has no uplink to it."""
     for network, hosts in uplink_hosts.items():
         joinable_hosts = [places[bridge] for bridge in subject.joining_bridges.of(network)]
         cut_off = [host for host in joinable_hosts if host not in hosts]
@@ -349,7 +356,7 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
 HOOKS = CheckHooks(
     layout=(
         check_outside_networks,
-        addresses,
+        _check_outside_addresses,
         check_routed_prefixes,
         check_targets,
         check_outside_endpoints,

@@ -6,7 +6,8 @@ from bisect import bisect_right, insort
 from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_address
-from operator import itemgetter
+from operator import attrgetter
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.identifiers import split_end
@@ -22,6 +23,17 @@ from vswitchctl.topology.queries.nat import (
 )
 from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 from vswitchctl.topology.similar_names import list_some
+
+_ANY_NIC: Final = ""
+"""The MAC address in a reference that names only a VM, and so may mean any of its NICs."""
+
+
+class _ForwardedPorts(NamedTuple):
+    """A range of outside ports, and the 0-based position of its entry in 'forwards'."""
+
+    first: int
+    last: int
+    number: int
 
 
 def check_targets(subject: Subject) -> Iterator[Issue]:
@@ -39,7 +51,9 @@ def check_targets(subject: Subject) -> Iterator[Issue]:
             reference = parse_reference(text)
             if reference:
                 yield from check_no_port_number(reference, path)
-            for end in inner_ends(subject.topology, router, text)[:1]:
+            ends = inner_ends(subject.topology, router, text)
+            if ends:
+                end = ends[0]  # An ambiguous target has been reported above.
                 if end in holders:
                     message = f"endpoint '{end}' already has the floating IP {holders[end]}"
                     yield Issue(
@@ -60,16 +74,16 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
 
     Only VMs in libvirt networks are checked here, and not the VMs that the topology file declares.
     """
-    earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
+    ips_by_vm = defaultdict[tuple[str, str], dict[str, str]](dict)
     for address, text in router.floating.items():
         reference = parse_reference(text)
         if reference is None or inner_ends(subject.topology, router, text):
             continue
-        by_mac = earlier[reference.network, reference.domain_name]
-        if reference.mac:
-            earlier_ip = by_mac.get(reference.mac) or by_mac.get("")
+        ip_by_mac = ips_by_vm[reference.network, reference.domain_name]
+        if reference.mac == _ANY_NIC:
+            earlier_ip = next(iter(ip_by_mac.values()), None)
         else:
-            earlier_ip = next(iter(by_mac.values()), None)
+            earlier_ip = ip_by_mac.get(reference.mac) or ip_by_mac.get(_ANY_NIC)
         if earlier_ip is not None:
             message = f"VM {shown(text)} already has the floating IP {earlier_ip}"
             remedy = (
@@ -78,7 +92,7 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
                 "as NETWORK/DOMAIN:MAC"
             )
             yield Issue(("routers", name, "floating", address), message, remedy)
-        by_mac.setdefault(reference.mac, address)
+        ip_by_mac.setdefault(reference.mac, address)
 
 
 def _check_joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
@@ -102,55 +116,52 @@ def _check_joining_target(subject: Subject, router: Router, reference: VmName, p
 
 
 def _check_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
-    topology = subject.topology
-    ends = inner_ends(topology, router, text)
-    reference = None if ends else parse_reference(text)
-    if reference:
-        yield from _check_joining_target(subject, router, reference, path)
-    elif not ends:
-        node, interface_name = split_end(text)
-        if subject.is_broken("nodes", node):
-            return
-        if node in topology.nodes and not interface_name:
-            message = f"node '{node}' has no interface in the networks of this router"
-            yield Issue(
-                path,
-                message,
-                f"choose a target in one of the router's networks: {list_some(router.networks)}",
-            )
-            return
-        end = _endpoint_with_address(subject, router, text)
-        if end is not None:
-            yield Issue(
-                path,
-                f"the target must be an endpoint name, but {text} is an IP address",
-                f"write the name of the endpoint: '{end}'",
-            )
-            return
-        yield unknown_endpoint(subject, text, path, router.networks)
-    elif len(ends) > 1:
+    ends = inner_ends(subject.topology, router, text)
+    if len(ends) > 1:
         message = (
             f"target '{text}' is ambiguous, because it has {len(ends)} interfaces in the networks of this "
             "router"
         )
         yield Issue(path, message, f"specify one of these interfaces: {' or '.join(ends)}")
+    elif ends:
+        yield from _check_target_interface(subject, router, ends[0], path)
+    elif reference := parse_reference(text):
+        yield from _check_joining_target(subject, router, reference, path)
     else:
-        interface = topology.interface(ends[0])
-        if interface is None:
-            return
-        if interface.network not in router.networks:
-            message = (
-                f"endpoint '{ends[0]}' is in network '{interface.network}', which is not one of this "
-                "router's networks"
-            )
-            yield Issue(
-                path,
-                message,
-                f"choose a target in one of the router's networks: {list_some(router.networks)}",
-            )
-        elif inner_address(topology, ends[0]) is None:
-            message = f"endpoint '{ends[0]}' has no IPv4 address for NAT to translate to"
-            yield Issue(path, message, "add an IPv4 address to the endpoint's 'ip' key")
+        yield from _explain_unknown_target(subject, router, text, path)
+
+
+def _explain_unknown_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
+    node, interface_name = split_end(text)
+    if subject.is_broken("nodes", node):
+        return
+    if node in subject.topology.nodes and not interface_name:
+        message = f"node '{node}' has no interface in the networks of this router"
+        remedy = f"choose a target in one of the router's networks: {list_some(router.networks)}"
+        yield Issue(path, message, remedy)
+        return
+    end = _endpoint_with_address(subject, router, text)
+    if end is None:
+        yield unknown_endpoint(subject, text, path, router.networks)
+    else:
+        message = f"the target must be an endpoint name, but {text} is an IP address"
+        yield Issue(path, message, f"write the name of the endpoint: '{end}'")
+
+
+def _check_target_interface(subject: Subject, router: Router, end: str, path: Path) -> Iterator[Issue]:
+    interface = subject.topology.interface(end)
+    if interface is None:
+        return
+    if interface.network not in router.networks:
+        message = (
+            f"endpoint '{end}' is in network '{interface.network}', which is not one of this "
+            "router's networks"
+        )
+        remedy = f"choose a target in one of the router's networks: {list_some(router.networks)}"
+        yield Issue(path, message, remedy)
+    elif inner_address(subject.topology, end) is None:
+        message = f"endpoint '{end}' has no IPv4 address for NAT to translate to"
+        yield Issue(path, message, "add an IPv4 address to the endpoint's 'ip' key")
 
 
 def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str | None:
@@ -168,7 +179,7 @@ def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str |
 
 def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
     """Check that each port forward has an outside address, valid targets and no overlapping ports."""
-    ranges_by_address: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
+    ranges_by_address: dict[tuple[int, str], list[_ForwardedPorts]] = {}
     valid_targets = set[str]()
     for number, forward in enumerate(router.forwards):
         path: Path = ("routers", name, "forwards", number)
@@ -183,16 +194,16 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
         first, last = forward.ports
         port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
         # The stored port ranges are sorted and disjoint, so check only the nearest range for overlap.
-        position = bisect_right(port_ranges, last, key=itemgetter(0))
-        _, nearest_last, nearest_number = port_ranges[position - 1] if position else (0, 0, 0)
-        if position and first <= nearest_last:
+        position = bisect_right(port_ranges, last, key=attrgetter("first"))
+        nearest = port_ranges[position - 1] if position else None
+        if nearest is not None and first <= nearest.last:
             message = (
                 f"port {forward.port} of address {IPv4Address(address)} is already forwarded by entry "
-                f"{nearest_number + 1} of 'forwards'"
+                f"{nearest.number + 1} of 'forwards'"
             )
             yield Issue((*path, "port"), message, "choose another port, address or protocol")
         else:
-            insort(port_ranges, (first, last, number))
+            insort(port_ranges, _ForwardedPorts(first, last, number))
         yield from _check_forward_targets(subject, router, forward, path, valid_targets)
 
 
@@ -205,7 +216,7 @@ def _check_forward_targets(
     """
     first, last = forward.ports
     for index, text in enumerate(forward.to):
-        if text in valid_targets:
+        if text in valid_targets:  # The text is a valid endpoint without a port, so nothing is left to check.
             continue
         where: Path = (*path, "to", index) if len(forward.to) > 1 else (*path, "to")
         end, port = split_port(subject.topology, text)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.inputs import local_layout, own_vms
@@ -21,6 +22,9 @@ from vswitchctl.model.switch import LanGateway, SwitchNat
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.queries.nat import inner_address
 
+_IPV4: Final = 4
+"""The IP version in the (version, address) pairs of a gateway."""
+
 
 @step(local_layout, own_vms, compare=True)
 def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str, int | None]]:
@@ -28,7 +32,7 @@ def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str,
 
     Such a VM is placed on this host only by the copy of the topology on the host's disk, which may be old.
     """
-    if vms.admission.admitted is None:
+    if vms.admission.admitted is None:  # Every VM is admitted.
         return frozenset()
     addresses = set[tuple[str, int | None]]()
     for name, node in local.nodes.items():
@@ -44,15 +48,15 @@ def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str,
 
 
 def _floating_ips_of(
-    interfaces: frozenset[tuple[str, int | None]], nats: Sequence[SwitchNat], tag: int
+    inside_addresses: frozenset[tuple[str, int | None]], nats: Sequence[SwitchNat], tag: int
 ) -> set[int]:
     """Return the floating IPs in the outside network `tag` that lead to the (router, address) pairs."""
-    addresses = set[int]()
+    floating_ips = set[int]()
     for router in nats:
         for floating in router.floating:
-            if router.tag == tag and (router.owner.entity, floating.inner) in interfaces:
-                addresses.add(floating.address)
-    return addresses
+            if router.tag == tag and (router.owner.entity, floating.inner) in inside_addresses:
+                floating_ips.add(floating.address)
+    return floating_ips
 
 
 @step(bridge_gateways, nat_plan, bridge_translations, _unadmitted_addresses, compare=True)
@@ -65,11 +69,12 @@ def gateways_with_nat(
     """Return the gateways of each bridge, with the NAT addresses of their networks."""
 
     def with_addresses(bridge: str, gateway: LanGateway) -> LanGateway:
-        outer = plan.on_lan(Section.NETWORKS.name_of(gateway.owner.entity))
+        on_lan = plan.on_lan(Section.NETWORKS.name_of(gateway.owner.entity))
         # An unadmitted VM may have been restarted on another host, so do not answer for its floating IP.
-        ceded = _floating_ips_of(unadmitted, nats[bridge], gateway.tag).intersection(outer.own)
-        own = tuple(address for address in outer.own if address not in ceded)
-        return replace(gateway, pool=outer.pool, own=own, others=(*outer.others, *sorted(ceded)))
+        left_to_others = _floating_ips_of(unadmitted, nats[bridge], gateway.tag).intersection(on_lan.own)
+        own = tuple(address for address in on_lan.own if address not in left_to_others)
+        others = (*on_lan.others, *sorted(left_to_others))
+        return replace(gateway, pool=on_lan.pool, own=own, others=others)
 
     return {
         bridge: tuple(with_addresses(bridge, gateway) for gateway in gateways)
@@ -109,10 +114,10 @@ def _gateway_addresses(
     routers = [router for router in nats if router.tag == gateway.tag]
     if gateway.answers:
         heard_hosts = received.get((bridge, gateway.ofport), frozenset())
-        macs = {router.host for router in routers}
+        macs = {router.host for router in routers}  # `host` is the LAN MAC address of the NAT host.
         for router in routers:
             macs.update(hop.mac for hop in router.hops)
-        pool_addresses = [(4, address) for address in gateway.pool]
+        pool_addresses = [(_IPV4, address) for address in gateway.pool]
         yield answered_here(
             owner=gateway.owner,
             addresses=(*gateway.addresses, *pool_addresses),
@@ -124,4 +129,5 @@ def _gateway_addresses(
     for router in routers:
         for floating in router.floating:
             if floating.address in gateway.own:
-                yield answered_here(owner=router.owner, addresses=((4, floating.address),), heard=frozenset())
+                address = (_IPV4, floating.address)
+                yield answered_here(owner=router.owner, addresses=(address,), heard=frozenset())

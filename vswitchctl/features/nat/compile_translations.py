@@ -6,9 +6,9 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Network, collapse_addresses, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_address, ip_network
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
@@ -41,6 +41,9 @@ from vswitchctl.topology.queries.routing import (
     routes_to_outside,
     uplinks_of,
 )
+
+_THIS_HOST: Final = 0
+"""The value of `FloatingNat.elsewhere` if the local host translates the address."""
 
 
 class OuterHop(NamedTuple):
@@ -120,28 +123,28 @@ class NatPlan:
         here: Collection[str],
     ) -> None:
         numbers = router_numbers(topology)
-        self._entries = {
+        self._entry_bridges = {
             network: links.entry_bridges([network]) for network in group_routers_by_outside_network(topology)
         }
         self._routers_by_network: dict[str, dict[str, SwitchNat]] = {}
         for network, names in group_routers_by_outside_network(topology).items():
             routers = {}
             for name in names:
-                router = _compile_router(topology, name, numbers, tags, zones)
-                router = replace(router, lan=bool(links.lans.get(network)))
-                routers[name] = _assign_hosts(router, topology, network, links, paths, here)
+                compiled = _compile_router(topology, name, numbers, tags, zones)
+                with_lan = replace(compiled, lan=bool(links.lans.get(network)))
+                routers[name] = _assign_hosts(with_lan, topology, network, links, paths, here)
             self._routers_by_network[network] = routers
 
     def on_lan(self, network: str) -> LanAddresses:
         """Return the NAT addresses of all routers that use this outside network."""
         floating: list[FloatingNat] = []
-        single: list[int] = []
+        all_addresses: list[int] = []
         for router in self._routers_by_network.get(network, {}).values():
             floating += [floating_ip for floating_ip in router.floating if not floating_ip.pooled]
-            single += router.single
+            all_addresses += router.single
         floating_addresses = {floating_ip.address for floating_ip in floating}
         return LanAddresses(
-            pool=tuple(sorted(address for address in single if address not in floating_addresses)),
+            pool=tuple(sorted(address for address in all_addresses if address not in floating_addresses)),
             own=tuple(sorted(floating_ip.address for floating_ip in floating if not floating_ip.elsewhere)),
             others=tuple(sorted(floating_ip.address for floating_ip in floating if floating_ip.elsewhere)),
         )
@@ -151,7 +154,7 @@ class NatPlan:
 
         `hops` gives the upstream next hops of each router, as seen from this bridge.
         """
-        for network, bridges in self._entries.items():
+        for network, bridges in self._entry_bridges.items():
             if bridge not in bridges:
                 continue
             for name, router in self._routers_by_network[network].items():
@@ -177,7 +180,6 @@ def _compile_router(
         for part in _split_at_gateways(addresses, gateways):
             prefixes.update(part.prefixes)
     floating = tuple(_compile_floating_ips(topology, router))
-    assigned = {floating_ip.number for floating_ip in floating}
     return SwitchNat(
         router=numbers[name],
         owner=Owner(topology.name, Section.ROUTERS.id(name)),
@@ -192,15 +194,22 @@ def _compile_router(
         prefixes=tuple(sorted(prefixes)),
         single=tuple(sorted(all_addresses - gateways)),
         inside=_inside_prefixes(topology, router, prefixes),
-        routed=tuple(
-            (int(prefix.network_address), prefix.prefixlen)
-            for prefix in routed_ipv6_prefixes(topology, router)
-        ),
-        unassigned=tuple(
-            (pool_range(address).first, number)
-            for number, address in enumerate(router.floating, 1)
-            if number not in assigned
-        ),
+        routed=_as_numbers(routed_ipv6_prefixes(topology, router)),
+        unassigned=_unassigned_floating_ips(router, floating),
+    )
+
+
+def _as_numbers(prefixes: Iterable[IPv4Network | IPv6Network]) -> tuple[Prefix, ...]:
+    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in prefixes)
+
+
+def _unassigned_floating_ips(router: Router, compiled: Iterable[FloatingNat]) -> tuple[tuple[int, int], ...]:
+    """Return (address, 1-based position in the topology file) for each floating IP without a VM."""
+    assigned = {floating_ip.number for floating_ip in compiled}
+    return tuple(
+        (pool_range(address).first, number)
+        for number, address in enumerate(router.floating, 1)
+        if number not in assigned
     )
 
 
@@ -214,6 +223,7 @@ def _inside_prefixes(
     """
     outer_network = topology.networks[router.outside or ""]
     outward = routes_to_outside(topology, router, 4)
+    # Each entry pairs a prefix with whether it leads outside.
     routes = [(route.to, route in outward) for route in router.routes]
     subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
     subnets += [(text, True) for text in outer_network.subnets]
@@ -225,7 +235,7 @@ def _inside_prefixes(
             is_outside[prefix] = outside
     is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
     inside = _subtract_outside_prefixes(is_outside)
-    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
+    return _as_numbers(collapse_addresses(inside))
 
 
 def _subtract_outside_prefixes(is_outside: Mapping[IPv4Network, bool]) -> list[IPv4Network]:
@@ -286,7 +296,7 @@ def _assign_hosts(
             # The host that does the router's source NAT translates this address too.
             floating.append(floating_ip._replace(pooled=True))
         elif paths[network].attached[uplink] in here:
-            floating.append(floating_ip._replace(elsewhere=0))  # This host translates the address.
+            floating.append(floating_ip._replace(elsewhere=_THIS_HOST))
         else:
             other_host_mac = mac_number(topology.lan_gateway_mac(network, uplink))
             floating.append(floating_ip._replace(elsewhere=other_host_mac))
@@ -365,11 +375,14 @@ def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
 
 @step(routing_plan, nat_plan, attached_outer_hops, port_numbers, compare=True)
 def bridge_translations(
-    plan: ForwardingPlan, nats: NatPlan, outer: Mapping[str, Sequence[OuterHop]], numbers: PortNumbers
+    plan: ForwardingPlan,
+    nats: NatPlan,
+    hops_by_network: Mapping[str, Sequence[OuterHop]],
+    numbers: PortNumbers,
 ) -> dict[str, tuple[SwitchNat, ...]]:
     """Return the NAT routers of each bridge, regardless of which host is the active gateway host."""
     by_bridge = defaultdict[str, dict[str, list[NatHop]]](dict)
-    for network, hops in outer.items():
+    for network, hops in hops_by_network.items():
         for hop in hops:
             switch = plan.paths[network].attached[hop.end]
             ofport = numbers.get((switch, hop.end))

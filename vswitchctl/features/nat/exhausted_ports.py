@@ -142,7 +142,7 @@ def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
 
 
 def _event(router: ExhaustedRouter) -> NewEvent:
-    line = {"source": router.source} if router.source else {}
+    source_detail = {"source": router.source} if router.source else {}
     location = f" ({router.source})" if router.source else ""
     message = f"{router.text}{location}: {router.remedy}"
     return NewEvent(
@@ -150,5 +150,5 @@ def _event(router: ExhaustedRouter) -> NewEvent:
         message,
         router.topology,
         Section.ROUTERS.id(router.router),
-        {"nat": router.pool, **line},
+        {"nat": router.pool, **source_detail},
     )

@@ -62,10 +62,10 @@ class NatJudge:
     """Uses packet drops and connection counts to decide whether a NAT router is out of capacity."""
 
     def __init__(self) -> None:
-        self._peaks: dict[Owner, int] = {}
+        self._peaks: dict[Owner, int | None] = {}
         """The peak connection count of each overloaded NAT router, used to detect its recovery.
 
-        The value 0 means that the router's connection limit is used instead of a peak.
+        The value None means that the router's connection limit is used instead of a peak.
         """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
@@ -109,11 +109,14 @@ class NatJudge:
             return False
         is_recent = usage.drop_age < RETRY_INTERVAL
         if at_limit:
-            self._peaks[owner] = 0
-        elif owner not in self._peaks or (is_recent and self._peaks[owner]):
-            self._peaks[owner] = max(self._peaks.get(owner, 1), usage.connections)
-        peak = self._peaks[owner]
-        return is_recent or (peak >= MIN_CONNECTIONS and usage.connections >= REMAINING_SHARE * peak)
+            self._peaks[owner] = None
+        peak = self._peaks.setdefault(owner, usage.connections)
+        if peak is None:
+            return is_recent
+        if is_recent:
+            self._peaks[owner] = max(peak, usage.connections)
+            return True
+        return peak >= MIN_CONNECTIONS and usage.connections >= REMAINING_SHARE * peak
 
 
 class NatObserver:
@@ -142,16 +145,18 @@ class NatObserver:
             router: snapshot.intent[router.topology].zones.get(router.owner.entity) for router in routers
         }
         router_zones = {zone for zone in zone_of.values() if zone is not None}
-        limits = [
+        counts_by_datapath = [
             read_zone_limits(datapath, appctl, router_zones) for datapath in bridge_by_datapath(bridges)
         ]
         # Open vSwitch reports no connection count for a conntrack zone without a limit.
         # On the userspace datapath, that usually means a single tenant, so fall back to the total count.
         needs_total = drop_ages and "netdev" in bridge_by_datapath(bridges)
-        total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
+        total = ZoneLimits("netdev", appctl).total() if needs_total else 0
         for router, zone in zone_of.items():
-            count = max((zones[zone] for zones in limits if zone in zones), default=total)
-            yield self._judge.view(router, NatUsage(drop_ages.get(router.owner), *count), snapshot.host)
+            zone_counts = [counts[zone] for counts in counts_by_datapath if zone in counts]
+            busiest = max(zone_counts, default=ZoneCount(used=total, most=0))
+            usage = NatUsage(drop_ages.get(router.owner), connections=busiest.used, limit=busiest.most)
+            yield self._judge.view(router, usage, snapshot.host)
 
     def detect_exhaustion(self) -> Detection:
         """Report the routers that drop new connections, and record when each drop was noticed."""

@@ -56,6 +56,7 @@ class RouterCounts(NamedTuple):
 
 def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
     """Yield the counters of each NAT router for each kind of NAT, summed over all bridges."""
+    # Map (the router's cookie, kind) to (packets, bytes).
     sums: dict[tuple[int, str], tuple[int, int]] = defaultdict(lambda: (0, 0))
     for bridge_counts in counts.values():
         for flow_cookie, (packets, byte_count) in bridge_counts.rules.items():

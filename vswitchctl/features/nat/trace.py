@@ -42,24 +42,27 @@ def _nat_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 def _nat_stage(context: Context, translation: Translation) -> Stage:
     """Return the trace stage that explains an address translation."""
     cause = context.cause(translation.step)
-    router, rule = "the router", 0
     if cause:
         owner, rule = cause
         router = f"router {Section.ROUTERS.name_of(owner.entity)}"
+    else:
+        router, rule = "the router", SOURCE_RULE  # A flow of unknown origin is described as source NAT.
     # The rule numbers form ascending ranges: floating IPs, port forwards, and then source NAT.
     if not translation.is_new:
         reason = f"because {router} already has a NAT entry for the connection"
-    elif not FLOATING_RULE <= rule < SOURCE_RULE:
-        reason = f"because {router} applies source NAT to the packet"
-    elif rule >= FORWARD_RULE:
+    elif FLOATING_RULE <= rule < FORWARD_RULE:
+        reason = f"because the packet matches a floating IP that is configured on {router}"
+    elif FORWARD_RULE <= rule < SOURCE_RULE:
         reason = f"because the packet matches a port forward of {router}"
     else:
-        reason = f"because the packet matches a floating IP that is configured on {router}"
+        reason = f"because {router} applies source NAT to the packet"
     text = f"{translation.text}, {reason}{context.line(cause)}"
-    faults = context.hosts.faults.of(context.host(context.walk.steps[translation.step].bridge))
-    failed = faults.failed_targets(*cause) if cause and translation.side == "dst" else ()
-    if failed:
-        text += f"; the health check fails for {', '.join(block.blockage.target for block in failed)}"
+    bridge = context.walk.steps[translation.step].bridge
+    faults = context.hosts.faults.of(context.host(bridge))
+    if cause and translation.side == "dst":
+        failed_targets = [block.blockage.target for block in faults.failed_targets(*cause)]
+        if failed_targets:
+            text += f"; the health check fails for {', '.join(failed_targets)}"
     stage = context.stage_at("nat", translation.step, text, cause)
     before, after = translation.addresses
     return stage.model_copy(update={"before": before, "after": after})
@@ -72,14 +75,15 @@ def _explain_drop(drop: Drop) -> Decision | None:
 
 def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int) -> str:
     """Return the reason why a NAT table dropped the packet."""
-    router = origins.rule_words(owner, 0)
+    router = origins.rule_words(owner, rule=0)  # Rule 0 names the router as a whole.
     if rule == INSIDE_SOURCE_RULE:
         return (
             f"the packet comes from outside, but its source address belongs to an inside network of {router}"
         )
-    if step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
-        return "the target of this floating IP matches no VM yet" + origins.line(owner, rule)
-    if step.table != NAT_OUT_DONE.id:
+    is_inbound = step.table != NAT_OUT_DONE.id
+    if is_inbound:
+        if FLOATING_RULE < rule < FORWARD_RULE:
+            return "the target of this floating IP matches no VM yet" + origins.line(owner, rule)
         return f"{router} has no NAT connection and no port forward that matches the packet"
     if rule == EXHAUSTED_RULE:
         return f"{router} has no free NAT port for the packet, or has reached its connection limit"

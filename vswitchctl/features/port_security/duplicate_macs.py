@@ -50,6 +50,13 @@ class DuplicateMac(NamedTuple):
         )
 
 
+class _Place(NamedTuple):
+    """An interface and its bridge, which is '' if the interface is not linked."""
+
+    end: str
+    bridge: str
+
+
 def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMac]:
     """Yield each case in which another device uses the MAC address of an endpoint.
 
@@ -57,21 +64,24 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
     """
 
     @cache
-    def places(topology: str, network: str) -> dict[str, tuple[str, str]]:
+    def places(topology: str, network: str) -> dict[str, _Place]:
         """Map each MAC address of a network to its interface and the interface's bridge."""
         if topology not in intent:  # Skip a topology that was deleted after its MAC tables were read.
             return {}
         document = intent[topology].topology
         attached = wires(document).attached
         ends = (f"{node}:{name}" for node, name, _ in index_nodes(document).members.get(network, ()))
-        return {document.endpoint_mac(end): (end, attached[network].get(end, "")) for end in ends}
+        return {document.endpoint_mac(end): _Place(end, attached[network].get(end, "")) for end in ends}
 
     for view in views:
-        end, bridge = places(view.topology, view.network).get(view.mac, ("", ""))
+        place = places(view.topology, view.network).get(view.mac)
+        if place is None or view.port == place.end:
+            continue
         # Report a learned MAC address as a duplicate only if it is on the endpoint's own bridge.
         # Other bridges may have stale MAC table entries from before the endpoint was added or moved.
-        if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
-            yield DuplicateMac(end, view, intent[view.topology].source(Section.INTERFACES.id(end)))
+        if view.kind == "refused" or view.bridge == place.bridge:
+            source = intent[view.topology].source(Section.INTERFACES.id(place.end))
+            yield DuplicateMac(place.end, view, source)
 
 
 def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) -> Iterator[FindingView]:

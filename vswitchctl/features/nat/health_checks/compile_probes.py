@@ -188,6 +188,7 @@ def _locate_target(
     """Return a target together with the ports that lead from a bridge to the target."""
     paths = plan.paths[checked.network]
     end, address, _ = checked.target
+    # An unknown switch or peer is '', which has no port number.
     switch = paths.attached.get(end, "")
     peer = end if switch == bridge else paths.next_hop.get((bridge, switch), "")
     ofport = numbers.get((bridge, peer))

@@ -40,7 +40,7 @@ _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 async def probe_target(connection: socket.socket, address: str, port: int, check: str) -> str:
     """Connect a new socket to a target. Return why the target fails the check, or '' if it passes.
 
-    Raises OSError if this host cannot send the probe.
+    `check` is 'tcp', or the path of an HTTP request. Raises OSError if this host cannot send the probe.
     """
     loop = asyncio.get_running_loop()
     awaited = "accept the connection"
@@ -77,32 +77,42 @@ async def _request_status(connection: socket.socket, host: str, path: str) -> in
     headers = [("Host", host), ("User-Agent", "vswitchctl-health-check"), ("Connection", "close")]
     await loop.sock_sendall(connection, client.send(h11.Request(method="GET", target=path, headers=headers)))
     reply = b""
-    start = 0
+    response_start = 0  # This is the offset in `reply` after the interim responses so far.
     interim_responses = 0
     for _ in range(MAX_READS):
         data = await loop.sock_recv(connection, MAX_REPLY_BYTES - len(reply))
         if not data:
             raise ConnectionResetError
-        searched = len(reply)
-        reply += data
         # The end of a header may begin in the last two bytes of the previous piece.
-        while end := _END_OF_HEADER.search(reply, max(start, searched - 2)):
-            line = _STATUS_LINE.match(reply, start)
-            if line is None:
-                return None
-            status = int(line[1])
-            if status == HTTPStatus.SWITCHING_PROTOCOLS:
-                return None
-            if status >= HTTPStatus.OK:
+        search_start = len(reply) - 2
+        reply += data
+        while header_end := _END_OF_HEADER.search(reply, max(response_start, search_start)):
+            status = _parse_status(reply, response_start)
+            if status is None or status >= HTTPStatus.OK:
                 return status
-            start = end.end()
+            response_start = header_end.end()
             interim_responses += 1
             if interim_responses > MAX_INTERIM_RESPONSES:
                 return None
-        # Give up as soon as the bytes received so far cannot begin a status line.
-        if len(reply) == MAX_REPLY_BYTES or not b"HTTP/".startswith(reply[start : start + 5]):
+        if len(reply) == MAX_REPLY_BYTES or not _may_begin_status_line(reply, response_start):
             break
     return None
+
+
+def _parse_status(reply: bytes, start: int) -> int | None:
+    """Return the status of the response at `start`, or None if it is invalid or switches the protocol."""
+    line = _STATUS_LINE.match(reply, start)
+    if line is None:
+        return None
+    status = int(line[1])
+    return None if status == HTTPStatus.SWITCHING_PROTOCOLS else status
+
+
+def _may_begin_status_line(reply: bytes, start: int) -> bool:
+    """Return whether the bytes at `start` match 'HTTP/', as far as they have arrived."""
+    expected = b"HTTP/"
+    arrived = reply[start : start + len(expected)]
+    return expected.startswith(arrived)
 
 
 async def _discard_body(connection: socket.socket) -> None:

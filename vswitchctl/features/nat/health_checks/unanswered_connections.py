@@ -38,6 +38,9 @@ REVALIDATION_SECONDS: Final = scaled(1.0)
 _UNANSWERED_STATES: Final = frozenset({"SYN_SENT", "CLOSED"})
 """The TCP states before any reply. The userspace datapath shows the silent side as closed."""
 
+_SAME_PORT: Final = 0
+"""The port of a target that keeps the destination port of each connection."""
+
 
 def find_avoided_targets(
     topology: Topology, router: str, bridge: str, failed: frozenset[ProbeKey]
@@ -58,24 +61,23 @@ def find_unanswered_connections(
 ) -> Iterator[Connection]:
     """Yield the entries of a conntrack dump that still wait for the first reply of one of the targets."""
     # Map (outside address, target address, target port) to the ranges of outside ports that lead there.
-    ports = defaultdict[tuple[str, str, int], list[tuple[int, int]]](list)
+    port_ranges = defaultdict[tuple[str, str, int], list[tuple[int, int]]](list)
     for checked in targets:
         router = topology.routers[checked.router]
         forward = router.forwards[checked.forward - 1]
-        outside = IPv4Address(forward_address(router, forward) or 0)
-        inside = checked.target.address
-        ports[str(outside), str(IPv4Address(inside)), checked.target.port].append(forward.ports)
+        outside_address = str(IPv4Address(forward_address(router, forward) or 0))
+        target_address = str(IPv4Address(checked.target.address))
+        port_ranges[outside_address, target_address, checked.target.port].append(forward.ports)
     # Most lines are established connections, so skip them without parsing.
     for connection in (parse_connection(line) for line in lines if "SYN_SENT" in line):
         original = connection.original
         reply = connection.reply
-        port = original.destination_port
-        ranges = ports[original.destination, reply.source, reply.source_port]
-        if reply.source_port == port:
-            # A target with port 0 keeps the destination port, so it may be this connection's target too.
-            ranges = ranges + ports[original.destination, reply.source, 0]
+        outside_port = original.destination_port
+        ranges = port_ranges[original.destination, reply.source, reply.source_port]
+        if reply.source_port == outside_port:
+            ranges = ranges + port_ranges[original.destination, reply.source, _SAME_PORT]
         is_unanswered = _UNANSWERED_STATES.issuperset(connection.state.split("/"))
-        if is_unanswered and any(first <= port <= last for first, last in ranges):
+        if is_unanswered and any(first <= outside_port <= last for first, last in ranges):
             yield connection
 
 
@@ -95,13 +97,32 @@ class _Search(NamedTuple):
     repeat_at: float | None = None
 
 
+def _due_search(
+    last: _Search | None, targets: tuple[CheckedTarget, ...], is_applied: bool, now: float
+) -> _Search | None:
+    """Return the search that is due now, or None. New inputs cause one search at once, and one later."""
+    if last is None or last.targets != targets or last.is_applied != is_applied:
+        return _Search(targets, is_applied, repeat_at=now + REVALIDATION_SECONDS)
+    if last.repeat_at is not None and now >= last.repeat_at:
+        return _Search(targets, is_applied, repeat_at=None)
+    return None
+
+
+class _Place(NamedTuple):
+    """A router on one of the bridges that perform its NAT."""
+
+    topology: str
+    router: str
+    bridge: str
+
+
 class UnansweredConnections(Worker, Watcher):
     """A thread-safe worker that frees the clients of failed targets, once the flows avoid these targets."""
 
     def __init__(self, context: RuntimeContext) -> None:
         super().__init__("connections to failed targets", self._search_if_due)
         self._context = context
-        self._searches: dict[tuple[str, str, str], _Search] = {}
+        self._searches: dict[_Place, _Search] = {}
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the failed targets have changed, or if flows have changed during a failure."""
@@ -116,23 +137,19 @@ class UnansweredConnections(Worker, Watcher):
         failed = _failed_probes(last_pass)
         now = time.monotonic()
         searches = {}
-        for place in {(key.topology, key.router, key.bridge) for key in failed if key.topology in intent}:
-            name, router, bridge = place
-            targets = tuple(find_avoided_targets(intent[name].topology, router, bridge, failed))
-            outcome = last_pass.outcomes.get(name)
+        places = {_Place(key.topology, key.router, key.bridge) for key in failed if key.topology in intent}
+        for place in places:
+            stored = intent[place.topology]
+            targets = tuple(find_avoided_targets(stored.topology, place.router, place.bridge, failed))
+            outcome = last_pass.outcomes.get(place.topology)
             is_applied = outcome is not None and not outcome.failures
-            last = self._searches.get(place)
-            if last is None or last.targets != targets or last.is_applied != is_applied:
-                search = _Search(targets, is_applied, repeat_at=now + REVALIDATION_SECONDS)
-            elif last.repeat_at is not None and now >= last.repeat_at:
-                search = _Search(targets, is_applied, repeat_at=None)  # This is the second and last search.
-            else:
-                searches[place] = last  # No search is due.
+            search = _due_search(self._searches.get(place), targets, is_applied, now)
+            if search is None:
+                searches[place] = self._searches[place]
                 continue
             if targets:
-                self._end_connections(
-                    intent[name], last_pass.desired.ovs.bridges[bridge].datapath_type, bridge, targets
-                )
+                datapath = last_pass.desired.ovs.bridges[place.bridge].datapath_type
+                self._end_connections(stored, datapath, place.bridge, targets)
             searches[place] = search
         self._searches = searches
         return min((search.repeat_at - now for search in searches.values() if search.repeat_at), default=None)
