@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_address
+from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.address_quota import AddressQuota
@@ -42,6 +43,13 @@ Another host could store the largest 64-bit integer. Without the cap, the next n
 """
 
 
+class _Allocation(NamedTuple):
+    """The IP addresses of a NIC, separated by spaces, or the reason why the NIC has none."""
+
+    ip: str = ""
+    problem: str = ""
+
+
 def _candidate_zones(topology: str) -> Iterator[int]:
     """Yield the conntrack zones to try for a new NIC, in order of preference.
 
@@ -54,6 +62,11 @@ def _candidate_zones(topology: str) -> Iterator[int]:
     start = LAST_ZONE - int.from_bytes(digest, "big") // 2
     yield from range(start, 0, -1)
     yield from range(LAST_ZONE, start, -1)
+
+
+def _lock_holder(domain: str) -> tuple[str, str]:
+    """Return the key under which an address pool holds the addresses that other hosts lock for a VM."""
+    return LOCK, domain
 
 
 class JoinedNicRowBuilder:
@@ -79,21 +92,23 @@ class JoinedNicRowBuilder:
         """
         self._host = host
         self._topology = stored.declared
-        self._reported_with_removed = reported
+        self._all_rows = reported
+        """The rows of all hosts, including the rows of NICs that this host no longer has."""
         self._quota: AddressQuota | None = None
         local_nics = {(nic.domain, nic.mac) for nic in nics}
         # Leave out the NICs that were removed from this host, to free their IP addresses and meter IDs.
-        self._reported = [
-            member for member in reported if member.host != host or (member.domain, member.mac) in local_nics
+        self._current_rows = [
+            row for row in reported if row.host != host or (row.domain, row.mac) in local_nics
         ]
-        self._reported_set = set(self._reported)
-        self._former = defaultdict[Key, list[JoinedNic]](list)
-        for member in (*self._reported, *known):
-            self._former[member.domain, member.mac].append(member)
+        self._current_row_set = set(self._current_rows)
+        self._former_rows = defaultdict[Key, list[JoinedNic]](list)
+        """The earlier rows of each NIC: first those in the database, then those in `known`."""
+        for row in (*self._current_rows, *known):
+            self._former_rows[row.domain, row.mac].append(row)
         self._name_ranks = NameRanks(host, reported, known, nics)
         self._zones = zones
-        self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
-        self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
+        self._meters = {*stored.meters.values(), *(row.meter for row in self._current_rows)}
+        self._last_since = max((row.since for row in reported if row.since < MAX_SINCE), default=0)
         self._address_pools: dict[str, JoinedAddresses] = {}
         self._nic_counts = Counter((nic.network, nic.domain) for nic in nics)
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
@@ -106,7 +121,7 @@ class JoinedNicRowBuilder:
 
     def keep_quota(self, own_locks: Iterable[Note]) -> None:
         """Refuse new addresses beyond this host's quota. The database would refuse the whole write."""
-        self._quota = AddressQuota(self._host, self._topology, self._reported_with_removed, own_locks)
+        self._quota = AddressQuota(self._host, self._topology, self._all_rows, own_locks)
 
     def avoid(self, locks: Iterable[Note]) -> None:
         """Exclude the IP addresses and conntrack zones in `locks` from allocation to other VMs."""
@@ -124,16 +139,10 @@ class JoinedNicRowBuilder:
 
         If the NIC was on any host before, it keeps its IP addresses, conntrack zone and meter ID.
         """
-        former_rows = self._former[nic.domain, nic.mac]
+        former_rows = self._former_rows[nic.domain, nic.mac]
         own_row = self._find_own_row(former_rows)
         former = own_row or next(iter(former_rows), None)
-        ip, problem = self._allocate_addresses(nic, former)
-        if self._quota is not None:
-            exceeded = self._quota.take(nic.network, ip.split())
-            if exceeded:
-                self._address_pool(nic.network).release((nic.domain, nic.mac), ip.split())
-                ip = ""
-                problem = exceeded
+        ip, problem = self._apply_quota(nic, self._allocate_addresses(nic, former))
         if former is not None:
             zone = former.zone
             meter = former.meter
@@ -168,47 +177,65 @@ class JoinedNicRowBuilder:
     def _find_own_row(self, rows: Iterable[JoinedNic]) -> JoinedNic | None:
         """Return the first of the rows that this host has in the database now."""
         for row in rows:
-            if row.host == self._host and row in self._reported_set:
+            if row.host == self._host and row in self._current_row_set:
                 return row
         return None
 
-    def _allocate_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> tuple[str, str]:
-        """Allocate the IP addresses of a NIC.
+    def _apply_quota(self, nic: JoiningNic, allocation: _Allocation) -> _Allocation:
+        """Count a NIC's addresses against the quota, and take them back if they exceed it."""
+        if self._quota is not None:
+            exceeded = self._quota.take(nic.network, allocation.ip.split())
+            if exceeded:
+                self._address_pool(nic.network).release((nic.domain, nic.mac), allocation.ip.split())
+                return _Allocation(problem=exceeded)
+        return allocation
 
-        Return (addresses, '') on success and ('', reason) on failure.
-        """
-        former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
+    def _allocate_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> _Allocation:
+        """Allocate the IP addresses of a NIC, and prefer those that it had before."""
         pool = self._address_pool(nic.network)
         holder = (nic.domain, nic.mac)
+        former_addresses = self._former_addresses(nic, former)
+        locked = self._locked_addresses.get((nic.network, nic.domain), [])
+        if locked:
+            # The VM's own locks must not block this NIC. Without former addresses, it may use any of them.
+            pool.release(_lock_holder(nic.domain), former_addresses or locked)
+        # After a subnet has changed, all hosts with a row for the NIC must agree on its new address.
+        on_other_hosts = self._addresses_on_other_hosts(nic)
+        current = former_addresses if former in self._current_row_set else []
+        try:
+            addresses = pool.assign(holder, nic.mac, current, former=[*former_addresses, *on_other_hosts])
+            return _Allocation(ip=" ".join(addresses))
+        except Conflict as error:
+            return _Allocation(problem=str(error))
+        finally:
+            # The other hosts still list these addresses for the NIC, so no other NIC may get them.
+            pool.hold(holder, on_other_hosts)
+
+    def _former_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> list[str]:
+        """Return the addresses that a NIC had in its network, from its former row or its VM's locks."""
+        addresses = former.ip.split() if former is not None and former.network == nic.network else []
         # A host that the VM has left may still lock its addresses. A lock does not name the NIC, so it can
         # replace a lost row only if the VM has one NIC in the network.
-        locked = self._locked_addresses.get((nic.network, nic.domain), [])
-        if not former_addresses and self._nic_counts[nic.network, nic.domain] == 1:
-            former_addresses = locked
-        if locked:
-            pool.release((LOCK, nic.domain), former_addresses or locked)
-        # After a subnet has changed, all hosts with a row for the NIC must agree on its new address.
-        copies = []
-        for row in self._former[holder]:
-            if row.host != self._host and row.network == nic.network and row in self._reported_set:
-                copies += row.ip.split()
-        current = former_addresses if former in self._reported_set else []
-        try:
-            return " ".join(pool.assign(holder, nic.mac, current, [*former_addresses, *copies])), ""
-        except Conflict as error:
-            return "", str(error)
-        finally:
-            pool.hold(holder, copies)
+        if not addresses and self._nic_counts[nic.network, nic.domain] == 1:
+            return self._locked_addresses.get((nic.network, nic.domain), [])
+        return addresses
+
+    def _addresses_on_other_hosts(self, nic: JoiningNic) -> list[str]:
+        addresses: list[str] = []
+        for row in self._former_rows[nic.domain, nic.mac]:
+            if row.host != self._host and row.network == nic.network and row in self._current_row_set:
+                addresses += row.ip.split()
+        return addresses
 
     def _address_pool(self, name: str) -> JoinedAddresses:
         if name not in self._address_pools:
             pool = JoinedAddresses(self._topology, name)
             self._address_pools[name] = pool
-            for member in self._reported:
-                if member.network == name:
-                    pool.hold((member.domain, member.mac), member.ip.split())
+            for row in self._current_rows:
+                if row.network == name:
+                    pool.hold((row.domain, row.mac), row.ip.split())
             for (network, domain), locked in self._locked_addresses.items():
                 if network == name:
-                    pool.hold((LOCK, domain), locked)
+                    pool.hold(_lock_holder(domain), locked)
             pool.reserve(self._reservations)
         return self._address_pools[name]

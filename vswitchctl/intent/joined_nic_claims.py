@@ -51,6 +51,7 @@ _NOT_IN_TOPOLOGY = 1 << 10
 _NOT_THE_HOLDER = 1 << 11
 
 _ABOVE_ANY_SINCE = 1 << 64
+"""One penalty point adds this to a sequence number, so it outweighs any number that a host can store."""
 
 
 class Takeover(NamedTuple):
@@ -161,27 +162,35 @@ class Claims:
     def _find_holder(self, rows: Sequence[JoinedNic]) -> str:
         """Return the host that owns a VM, given the rows of all hosts for the VM's NICs."""
         permitted_rows = [row for row in rows if self._takes_part(row.host)]
-        since = earliest_since(permitted_rows or rows)
+        since_by_host = earliest_since(permitted_rows or rows)
         topology = rows[0].topology
         domain = rows[0].domain
-        chain = self._notes.chain(domain)
-        if not chain or chain[-1] not in since:
+        owners = self._notes.chain(domain)
+        if not owners or owners[-1] not in since_by_host:
             # The VM has no lock, or its last owner no longer reports it. The lowest number wins.
-            if chain:
-                self._report_unused_lock(chain[0], f"{VM} {domain}", rows[0])
-            return min(since, key=lambda host: (since[host], host))
-        holder = chain[-1]
+            if owners:
+                self._report_unused_lock(owners[0], f"{VM} {domain}", rows[0])
+            return min(since_by_host, key=lambda host: (since_by_host[host], host))
+        holder = owners[-1]
         if veto_note(holder, topology) in self._notes.all:
             return holder
-        due = {
-            host: self._clock.due_at(Takeover(topology, domain, holder, host, since[host]))
-            for host in since
-            if since[host] < since[holder]
+        return self._holder_after_takeovers(topology, domain, holder, since_by_host)
+
+    def _holder_after_takeovers(
+        self, topology: str, domain: str, holder: str, since_by_host: Mapping[str, int]
+    ) -> str:
+        """Return the host that owns a VM after all takeovers that are due and not disputed."""
+        due_times = {
+            host: self._clock.due_at(Takeover(topology, domain, holder, host, since))
+            for host, since in since_by_host.items()
+            if since < since_by_host[holder]
         }
         # Each takeover has a lower number than the one before it, so replay them from the highest number.
-        for host in sorted(due, key=lambda host: (-since[host], due[host], host)):
-            disputed = dispute_note(holder, topology, domain, host, since[host]) in self._notes.all
-            if since[host] < since[holder] and not disputed and due[host] <= time.monotonic():
+        for host in sorted(due_times, key=lambda host: (-since_by_host[host], due_times[host], host)):
+            since = since_by_host[host]
+            disputed = dispute_note(holder, topology, domain, host, since) in self._notes.all
+            # Compare the numbers again, because an earlier takeover may have changed the holder.
+            if since < since_by_host[holder] and not disputed and due_times[host] <= time.monotonic():
                 holder = host
         return holder
 
@@ -199,7 +208,8 @@ class Claims:
             if row.host == holder:
                 continue
             self._penalties[row] += _NOT_THE_HOLDER
-            if row.host in self._destinations(next(iter(held.values()))):
+            any_row_of_holder = next(iter(held.values()))
+            if row.host in self._destinations(any_row_of_holder):
                 continue
             original = held.get(row.mac)
             if original is None:
@@ -300,8 +310,10 @@ def _impersonation_error(row: JoinedNic, local_nics: Mapping[tuple[str, str], Jo
 
     The reported topology and libvirt domain must exactly match this host's own record of the NIC.
     """
-    local = local_nics.get((row.domain.lower(), row.mac), row)
-    if local.host == row.host or (local.topology, local.domain) == (row.topology, row.domain):
+    local = local_nics.get((row.domain.lower(), row.mac))
+    if local is None or local.host == row.host:
+        return ""
+    if (local.topology, local.domain) == (row.topology, row.domain):
         return ""
     return (
         f"host '{local.host}' already has the same NIC in topology '{local.topology}', on domain "
@@ -318,10 +330,14 @@ def _validation_error(row: JoinedNic) -> str:
         node = Vm(kind="vm", tenant="any", domain=row.domain, interfaces={row.mac: interface})
     except ValidationError as error:
         return f"the NIC's record in the intent database is invalid: {error.errors()[0]['msg']}"
-    as_stored = row.domain, (row.mac,), addresses, row.name
-    as_parsed = node.domain, node.nics, interface.ip, node_name(row.name)
+    is_in_standard_form = (
+        node.domain == row.domain
+        and node.nics == (row.mac,)
+        and interface.ip == addresses
+        and node_name(row.name) == row.name
+    )
     names_agree = not row.exact_name or node_name(row.exact_name) == row.name
-    if as_parsed != as_stored or interface.chosen is not None or not names_agree:
+    if not is_in_standard_form or interface.chosen is not None or not names_agree:
         return (
             "the NIC's record in the intent database is invalid: the name, the MAC address or an IP "
             "address is not in standard form"

@@ -93,13 +93,13 @@ class JoinedNicsCommand(IntentCommand):
     def done(self) -> bool:
         """Return whether this host's rows are up to date. The caller must hold the connection's lock."""
         notes = read_notes(self._replica.tables)
-        recorded = self._stored_rows()
+        recorded = self._recorded_rows()
         desired = self._desired(notes)
-        return desired == recorded and self._desired_notes(desired, notes) == self._stored_notes(notes)
+        return desired == recorded and self._desired_notes(desired, notes) == self._recorded_notes(notes)
 
     def run_idl(self, txn: Any) -> None:
         notes = read_notes(self._replica.tables)
-        recorded = self._stored_rows()
+        recorded = self._recorded_rows()
         desired = self._desired(notes)
         outdated = [member for key, member in recorded.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if recorded.get(key) != member]
@@ -116,7 +116,7 @@ class JoinedNicsCommand(IntentCommand):
             txn.add_op({"op": "delete", "table": MEMBER, "where": where})
         for member in fresh:
             txn.add_op({"op": "insert", "table": MEMBER, "row": member._asdict()})
-        self._write_notes(txn, self._stored_notes(notes), self._desired_notes(desired, notes))
+        self._write_notes(txn, self._recorded_notes(notes), self._desired_notes(desired, notes))
 
     def _write_notes(self, txn: Any, recorded: set[Note], desired: set[Note]) -> None:
         for note in recorded - desired:
@@ -133,7 +133,7 @@ class JoinedNicsCommand(IntentCommand):
             else:
                 txn.add_op(note.insertion())
 
-    def _stored_rows(self) -> Mapping[Key, JoinedNic]:
+    def _recorded_rows(self) -> Mapping[Key, JoinedNic]:
         recorded = {}
         for members in read_joined_nics(self._replica.tables).values():
             for member in members:
@@ -141,7 +141,7 @@ class JoinedNicsCommand(IntentCommand):
                     recorded[member.domain, member.mac] = member
         return recorded
 
-    def _stored_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
+    def _recorded_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
         recorded = set[Note]()
         for topology_notes in notes.values():
             recorded.update(note for note in topology_notes.all if note.host == self._host)
@@ -151,15 +151,24 @@ class JoinedNicsCommand(IntentCommand):
         """Return the NIC rows that this host should have, by (domain, MAC address)."""
         reported = read_joined_nics(self._replica.tables)
         intent = self._replica.documents()
-        zones = _used_zones(intent, reported) if self._nics else frozenset[int]()
+        # The topologies share the zones, so each topology avoids those that the earlier ones have taken.
+        used_zones = _used_zones(intent, reported) if self._nics else frozenset[int]()
         desired_rows: dict[Key, JoinedNic] = {}
         for name, nics in groupby(self._nics, key=attrgetter("topology")):
             if name in intent:
-                clock, now = self._clock()
-                rows, zones = _allocate_rows(
-                    intent[name], reported.get(name, ()), notes.get(name, NO_NOTES), clock, now,
-                    self._host, self.has_quota, frozenset(nics), frozenset(self._known), zones,
-                )  # fmt: skip
+                # The cache of `_allocate_rows` accepts only positional arguments.
+                rows, used_zones = _allocate_rows(
+                    intent[name],
+                    reported.get(name, ()),
+                    notes.get(name, NO_NOTES),
+                    self._replica.takeovers,
+                    self._cache_breaker(),
+                    self._host,
+                    self.has_quota,
+                    frozenset(nics),
+                    frozenset(self._known),
+                    used_zones,
+                )
                 desired_rows |= rows
         return desired_rows
 
@@ -169,28 +178,31 @@ class JoinedNicsCommand(IntentCommand):
         A topology with a single host needs no ownership records.
         """
         reported = read_joined_nics(self._replica.tables)
-        wanted = set[Note]()
+        desired_notes = set[Note]()
         for name, stored in self._replica.intent().items():
-            rows = [row for row in reported.get(name, ()) if row.host != self._host]
+            rows_of_others = [row for row in reported.get(name, ()) if row.host != self._host]
             # Whether a VM runs here matters only for disputing the rows that other hosts have for it.
-            running = frozenset(row.domain for row in rows).intersection(self._running)
-            rows += [row for row in desired.values() if row.topology == name]
+            running = frozenset(row.domain for row in rows_of_others).intersection(self._running)
+            rows = rows_of_others + [row for row in desired.values() if row.topology == name]
             if rows and len(stored.hosts) != 1:
-                clock, now = self._clock()
-                topology_notes = notes.get(name, NO_NOTES)
-                wanted |= _derive_notes(
-                    stored, frozenset(rows), topology_notes, clock, now, self._host, running
+                desired_notes |= _derive_notes(
+                    stored,
+                    frozenset(rows),
+                    notes.get(name, NO_NOTES),
+                    self._replica.takeovers,
+                    self._cache_breaker(),
+                    self._host,
+                    running,
                 )
-        return wanted
+        return desired_notes
 
-    def _clock(self) -> tuple[TakeoverClock, float | None]:
-        """Return the clock of takeovers, and the current time if a takeover is pending.
+    def _cache_breaker(self) -> float | None:
+        """Return a value that differs in each call while a takeover is pending, and None otherwise.
 
-        The cached functions below take the time as an unused argument, so that their results are not reused
+        The cached functions below take the value as an unused argument, so that their results are not reused
         while a takeover can become due.
         """
-        clock = self._replica.takeovers
-        return clock, None if clock.is_idle else time.monotonic()
+        return None if self._replica.takeovers.is_idle else time.monotonic()
 
 
 @derived(*ALL_SECTIONS, stored=("document", "home", "meters"), versions=1, variants=1)
@@ -199,7 +211,7 @@ def _allocate_rows(
     reported: Sequence[JoinedNic],
     notes: Notes,
     clock: TakeoverClock,
-    _time: float | None,
+    _cache_breaker: float | None,
     host: str,
     has_quota: bool,
     nics: frozenset[JoiningNic],
@@ -209,12 +221,12 @@ def _allocate_rows(
     """Return a host's rows in one topology, and the conntrack zones that are in use afterwards."""
     claims = Claims(reported, notes, stored.hosts, clock)
     zones = set(used_zones)
-    rows = JoinedNicRowBuilder(host, stored, claims.rows, sorted(known), nics, zones)
-    rows.avoid([lock for lock in notes.locks.values() if lock.host != host])
-    rows.keep_reservations(notes.reservations)
+    builder = JoinedNicRowBuilder(host, stored, claims.rows, sorted(known), nics, zones)
+    builder.avoid([lock for lock in notes.locks.values() if lock.host != host])
+    builder.keep_reservations(notes.reservations)
     if has_quota and len(stored.hosts) > 1:
-        rows.keep_quota(lock for lock in notes.locks.values() if lock.host == host)
-    return {(nic.domain, nic.mac): rows.row(nic) for nic in sorted(nics)}, frozenset(zones)
+        builder.keep_quota(lock for lock in notes.locks.values() if lock.host == host)
+    return {(nic.domain, nic.mac): builder.row(nic) for nic in sorted(nics)}, frozenset(zones)
 
 
 @derived("hosts", "nodes", stored=("home",), versions=1, variants=1)
@@ -223,7 +235,7 @@ def _derive_notes(
     rows: frozenset[JoinedNic],
     notes: Notes,
     clock: TakeoverClock,
-    _time: float | None,
+    _cache_breaker: float | None,
     host: str,
     running: frozenset[str],
 ) -> set[Note]:

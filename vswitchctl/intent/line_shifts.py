@@ -33,7 +33,7 @@ MAX_ENTRIES: Final = 128
 MAX_LINE_DIGITS: Final = 9
 
 Range = tuple[str, int, int, int]
-"""A line shift, as (file name, first stored line number, last stored line number, offset to add)."""
+"""A line shift, as (file name, first stored line number, last stored line number, distance to add)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,9 @@ class LineShifts:
         with suppress(ValueError, TypeError, LookupError, AttributeError, OverflowError):
             data = json.loads(text)
             ranges = {
-                section: tuple((str(file), int(first), int(last), int(by)) for file, first, last, by in rows)
+                section: tuple(
+                    (str(file), int(first), int(last), int(distance)) for file, first, last, distance in rows
+                )
                 for section, rows in data["ranges"].items()
             }
             return cls(ranges, frozenset(map(str, data["exceptions"])))
@@ -110,7 +112,7 @@ class ShiftedSources(Mapping[str, str]):
     def _all_locations(self) -> dict[str, str]:
         sections = tuple(self._shifts.ranges)
         moved = {entity: self[entity] for entity in self._stored if entity.startswith(sections)}
-        return self._stored | moved if moved else self._stored
+        return (self._stored | moved) if moved else self._stored
 
 
 def valid_shifts_text(columns: Mapping[str, Value]) -> str:

@@ -101,6 +101,7 @@ def read_failed_tunnels(tables: Any, topologies: Mapping[str, Topology]) -> Mapp
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
     for row, is_valid in _judge_tunnel_reports(tables, topologies):
         if is_valid:
+            # The columns `a` and `b` name the two bridges. Sort them, so that both sides give one pair.
             by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
     return {topology: frozenset(pairs) for topology, pairs in by_topology.items()}
 

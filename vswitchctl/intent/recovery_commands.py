@@ -1,6 +1,9 @@
 """Database commands with which a cluster member acts in place of a dead host.
 
 These commands change the rows of other hosts, so the database refuses them from a host that is not a member.
+
+A node's `home` is its host before any migration, and its `base` is the switch to which the topology links it.
+A migration counts only as long as the node has the same base.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from vswitchctl.intent.tables import ARRIVAL, MEMBER, MOVE
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
-from vswitchctl.model.topology import Vm
+from vswitchctl.model.topology import Node, Vm
 from vswitchctl.topology.queries.current_hosts import (
     find_current_host,
     find_declared_switches,
@@ -61,6 +64,7 @@ class ReassignVmCommand(IntentCommand):
         if find_current_host(vm_moves, home, base) != self._old_host:
             return []
         guard = guard_column(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node)
+        # A recorded move suffices for a declared VM, and for a joined VM that returns to its home.
         if node in stored.declared.nodes or home == new_host:
             number = next_move_number(vm_moves, home, base)
             move = Move(host=CLUSTER, topology=topology, node=node, number=number, to=new_host, base=base)
@@ -87,10 +91,11 @@ class ReleaseNicsCommand(IntentCommand):
         released = defaultdict[str, list[JoinedNic]](list)
         for nic in self._nics:
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, domain=nic.domain))
+            # Delete the VM's notes too. A note has no network, and stores the VM's UUID in the column `name`.
             txn.add_op(delete_rows(MEMBER, topology=nic.topology, network="", name=nic.domain))
             nodes = intent[nic.topology].topology.nodes.values() if nic.topology in intent else ()
             # The MAC address of a refused NIC may belong to another VM, which must keep its IP addresses.
-            if not any(isinstance(vm, Vm) and vm.domain == nic.domain and nic.mac in vm.nics for vm in nodes):
+            if not any(_has_nic(node, nic) for node in nodes):
                 continue
             # A replacement VM with the same MAC address may already have a row with other IP addresses.
             # Delete that row too. Its host writes it again, and then gets the reserved addresses.
@@ -99,6 +104,10 @@ class ReleaseNicsCommand(IntentCommand):
         for topology, nics in released.items():
             for operation in reserve_nics(tables, intent[topology], nics):
                 txn.add_op(operation)
+
+
+def _has_nic(node: Node, nic: JoinedNic) -> bool:
+    return isinstance(node, Vm) and node.domain == nic.domain and nic.mac in node.nics
 
 
 class DeleteReservationsCommand(IntentCommand):

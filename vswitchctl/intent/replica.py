@@ -85,17 +85,23 @@ class Replica:
         self._claims_outdated = True
         self._claims_were_read = False
         self._claim_inputs: tuple[object, ...] = ()
+        """The inputs of the last `_decide_claims`, which skips its work while they stay equal."""
         self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
         self._reservations: Mapping[str, tuple[Reservation, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
+        # These return their previous result for an equal value, because the caches compare by identity.
         self._same_moves = Steady[Mapping[str, tuple[Move, ...]]]()
-        self._same_failed = Steady[Mapping[str, FailedLinks]]()
+        self._same_failed_tunnels = Steady[Mapping[str, FailedLinks]]()
         self._members: Mapping[str, tuple[JoinedNic, ...]] = {}
+        """The joined NICs of each topology, after the claims have been decided."""
         self.handed: LocalHandovers | None = None
+        """The VMs that have left this host (see `hand_over`)."""
         self._shutting_down: frozenset[str] = frozenset()
         self._expected: Part | None = None
+        """The rows of the topology that this daemon is creating (see `expect`)."""
         self._complete_revisions = dict[UUID, int]()
+        """The last revision of each topology in which all columns were filled (see `wrote`)."""
         self._read_basis = BasisReader(idl, host)
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
@@ -131,15 +137,15 @@ class Replica:
         entries = self._refresh_entries()
         if self._intent is None:
             handovers = self._same_moves(moves(self._idl.tables, self.handed))
-            versions = tuple(self._with_joined_nics(entries.values()))
-            topologies = {name: joined.topology for name, _, joined in versions}
-            failed_tunnels = self._same_failed(read_failed_tunnels(self._idl.tables, topologies))
+            joined_topologies = tuple(self._with_joined_nics(entries.values()))
+            topologies = {name: joined.topology for name, _, joined in joined_topologies}
+            failed_tunnels = self._same_failed_tunnels(read_failed_tunnels(self._idl.tables, topologies))
             maintenance = read_maintenance(self._idl.tables) | self._shutting_down
             decoded = {
                 name: entry.current(
                     joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED), maintenance
                 )
-                for name, entry, joined in versions
+                for name, entry, joined in joined_topologies
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
         return self._intent
@@ -412,34 +418,36 @@ class _RowRefresher:
         }
         parts = dict(part.parts)
         for column, table in child_columns(part.table).items():
-            keys = self.stale.get(uuid, {}).get(column, set())
+            stale_keys = self.stale.get(uuid, {}).get(column, set())
             if column in changed:
                 parts[column] = self._reload_child_list(
-                    part, column, table, read_references(row, column), keys
+                    part, column, table, read_references(row, column), stale_keys
                 )
-            elif keys:
-                parts[column] = self._refresh_children(part, column, table, keys)
+            elif stale_keys:
+                parts[column] = self._refresh_children(part, column, table, stale_keys)
         return part.renewed(columns, parts)
 
     def _changed_columns(self, part: Part) -> set[str]:
         return self.touched.get(cast(UUID, part.row)) or set()
 
-    def _refresh_children(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
+    def _refresh_children(
+        self, part: Part, column: str, table: Table, stale_keys: set[Key]
+    ) -> dict[Key, Part]:
         """Reload the modified rows in a list, such as an ACL's rules, if no row was added or removed."""
         children = dict(part.parts[column])
         ordering = {table.order, table.identity}
-        moved = any(self._changed_columns(children[key]) & ordering for key in keys)
-        for key in keys:
+        moved = any(self._changed_columns(children[key]) & ordering for key in stale_keys)
+        for key in stale_keys:
             children[key] = self.part(children[key])
         if not moved:
             return children
         return self._index_children(part, column, in_order(table, list(children.values())))
 
     def _reload_child_list(
-        self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
+        self, part: Part, column: str, table: Table, uuids: Collection[UUID], stale_keys: set[Key]
     ) -> dict[Key, Part]:
         """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
-        edited = self._edit_child_list(part, column, table, uuids, keys)
+        edited = self._edit_child_list(part, column, table, uuids, stale_keys)
         if edited is not None:
             return edited
         # Use integers as keys, because looking up a UUID object takes ten times as long.
@@ -447,42 +455,54 @@ class _RowRefresher:
         children = []
         rows = self.tables[table.name].rows
         # The referenced rows may be missing, because most hosts do not replicate resource reservations.
-        for uuid in uuids if rows else ():
-            key, child = cached.get(uuid.int, (None, None))
-            if (child is None or key in keys) and uuid not in rows:
-                continue
-            if child is None:
+        referenced = uuids if rows else ()
+        for uuid in referenced:
+            cached_child = cached.get(uuid.int)
+            if cached_child is None:
+                if uuid not in rows:
+                    continue
                 child = read_part(table, rows[uuid])
                 _index_descendants(child, self.places)
             else:
-                del cached[uuid.int]
-                child = self.part(child) if key in keys else child
+                key, child = cached_child
+                is_stale = key in stale_keys
+                if is_stale and uuid not in rows:
+                    continue
+                del cached[uuid.int]  # Only the removed rows remain in `cached`.
+                if is_stale:
+                    child = self.part(child)
             children.append(child)
         for _, removed in cached.values():
             self._forget(removed)
         return self._index_children(part, column, in_order(table, children))
 
     def _edit_child_list(
-        self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
+        self, part: Part, column: str, table: Table, uuids: Collection[UUID], stale_keys: set[Key]
     ) -> dict[Key, Part] | None:
         """Insert and delete a few rows in a cached list, without reading the columns of the other rows.
 
-        `keys` identifies the modified and the deleted rows. Return None if the whole list must be indexed
+        `stale_keys` names the modified and the deleted rows. Return None if the whole list must be indexed
         again, for example because a row was modified or because two rows share a name.
         """
         former = part.parts[column]
         rows = self.tables[table.name].rows
         if not (former and table.identity):
             return None
-        # Each row that the list still refers to is taken out of `cached`, which leaves the removed rows.
-        cached = dict(zip(map(attrgetter("row.int"), former.values()), former, strict=True))
-        new_rows = [rows.get(uuid) for uuid in uuids if cached.pop(uuid.int, None) is None]
-        if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows) or not keys.issubset(cached.values()):
+        # Each row that the list still refers to is taken out of `unmatched`, which leaves the removed rows.
+        uuid_numbers = map(attrgetter("row.int"), former.values())
+        unmatched = dict(zip(uuid_numbers, former.keys(), strict=True))
+        new_uuids = [uuid for uuid in uuids if unmatched.pop(uuid.int, None) is None]
+        removed = unmatched.values()
+        new_rows = [rows.get(uuid) for uuid in new_uuids]
+        if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows):
+            return None
+        if not stale_keys.issubset(removed):  # A row that stays was modified.
             return None
         added = in_order(table, [read_part(table, row) for row in new_rows])
-        removed = cached.values()
+        if any(key in former for key in added):
+            return None
         # The second row with a name has the key (name, 1), which changes if the first row is removed.
-        if any(key in former for key in added) or any((name, 1) in former for name, _ in removed):
+        if any((name, 1) in former for name, _ in removed):
             return None
         children = former | self._index_children(part, column, added)
         for key in removed:
@@ -492,7 +512,7 @@ class _RowRefresher:
         order = list(children)[:kept_count]
         for key, child in added.items():
             _index_descendants(child, self.places)
-            insort(order, key, key=lambda key: (children[key].columns[table.order], children[key].row))
+            insort(order, key, key=lambda other: (children[other].columns[table.order], children[other].row))
         return children if order == list(children) else {key: children[key] for key in order}
 
     def _forget(self, removed: Part) -> None:

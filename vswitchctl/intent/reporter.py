@@ -96,7 +96,7 @@ class Reporter:
                 self._written.pop(f"topology/{topology}", None)
 
     def _write_next(self) -> float | None:
-        """Write one pending report, and return the seconds until the next run."""
+        """Write one pending report. Return the seconds until the next run, or None if the queue is empty."""
         delay = self._retry_time - time.monotonic()
         if delay > 0:
             return delay

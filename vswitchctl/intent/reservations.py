@@ -1,6 +1,9 @@
 """Write and delete the reservations that keep the addresses of NICs through changes and lost hosts.
 
 docs/design/virtual-machines.md explains the rules.
+
+A reservation's `generation` is the version of the topology that took the addresses away. It is 0 if no change
+did, for example because the NIC's host was lost.
 """
 
 from __future__ import annotations
@@ -64,7 +67,11 @@ def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reserv
 
 
 def _replaces(new: Reservation, old: Reservation) -> bool:
-    """An address that a change has taken away waits for its NIC, even if the NIC loses the next one too."""
+    """Return whether a NIC's new reservation makes an old one unnecessary.
+
+    Addresses that a change took away stay reserved, unless the new reservation contains them all. Any other
+    reservation ends if the new one has an address in each of its subnets.
+    """
     if old.generation:
         return not _without(old.addresses, new.addresses)
     return _subnets(old.addresses) <= _subnets(new.addresses)
@@ -154,6 +161,11 @@ def _without(addresses: Iterable[str], others: Iterable[str]) -> tuple[str, ...]
     return tuple(text for text in addresses if strip_prefix_length(text) not in excluded)
 
 
+def _among(addresses: Iterable[str], others: Iterable[str]) -> tuple[str, ...]:
+    included = set(map(strip_prefix_length, others))
+    return tuple(text for text in addresses if strip_prefix_length(text) in included)
+
+
 def delete_orphans(tables: Any, known: Collection[str]) -> Iterator[Operation]:
     """Delete the reservations of topologies that are not `known`, because no rollback can restore those."""
     for name, notes in read_notes(tables).items():
@@ -166,12 +178,14 @@ def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
     if not stored.reservations:
         return
     # The hosts may not have followed the last change yet, so the rows of its NICs can be outdated.
-    changed = {one.mac for one in stored.reservations if one.generation == stored.generation}
+    just_displaced_macs = {
+        reservation.mac for reservation in stored.reservations if reservation.generation == stored.generation
+    }
     candidates = []
     for reservation in stored.reservations:
         if reservation.report and UUID(reservation.report) in tables[MEMBER].rows:
             continue  # The NIC has its addresses only through the old row of a removed host.
-        if reservation.mac not in changed:
+        if reservation.mac not in just_displaced_macs:
             candidates.append(reservation)
     if not candidates:
         return
@@ -188,13 +202,16 @@ class _AddressUse:
 
     def __init__(self, tables: Any, stored: Stored) -> None:
         self._present = defaultdict[tuple[str, str], list[str]](list)
+        """The addresses of each NIC, by network and MAC address."""
         self._automatic = set[tuple[str, str]]()
+        """The network and the address of each automatically assigned address."""
         for end, interface in stored.topology.endpoints().items():
             self._present[interface.network, stored.topology.endpoint_mac(end)] += interface.ip
             declared = stored.declared.interface(end)
             for address in _without(interface.ip, declared.declared_ip if declared else ()):
                 self._automatic.add((interface.network, strip_prefix_length(address)))
         self._displaced = defaultdict[tuple[str, str], list[Reservation]](list)
+        """The reservations that changes have caused, by network and MAC address."""
         for reservation in usable_reservations(stored.reservations, stored.declared):
             if reservation.generation:
                 self._displaced[reservation.network, reservation.mac].append(reservation)
@@ -212,14 +229,15 @@ class _AddressUse:
         # The upgrade of an older host must not renumber its VMs.
         if not reservation.generation or reservation.mac in self._on_older_hosts:
             return True
-        regained = set[Span]()
+        # A NIC prefers its oldest reservation, so it stays as it is in a subnet where it has that one back.
+        regained_subnets = set[Span]()
         for earlier in self._displaced[nic]:
             if earlier.generation < reservation.generation:
-                regained |= _subnets(_without(present, _without(present, earlier.addresses)))
-        for address in reservation.addresses:
-            is_assigned = (reservation.network, strip_prefix_length(address)) in self._automatic
-            if _without([address], present) and not is_assigned and not _is_inside(address, regained):
-                return False
+                regained_subnets |= _subnets(_among(present, earlier.addresses))
+        for address in _without(reservation.addresses, present):
+            is_given_away = (reservation.network, strip_prefix_length(address)) in self._automatic
+            if not is_given_away and not _is_inside(address, regained_subnets):
+                return False  # The NIC can still get this address back.
         return True
 
 

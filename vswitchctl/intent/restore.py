@@ -123,11 +123,11 @@ class _Plan:
         self._host = settings.host
         self._site_hosts = _names(current, HOST) | {settings.host}
         # A backup of a single machine may know that machine under other names (see `former_names.py`).
-        former = machine_names(backup) - self._site_hosts
+        former_names = machine_names(backup) - self._site_hosts
         if Embedded(settings).intent_is_private and not settings.has_fixed_name:
-            self._host = choose_name(backup, former & listed_names(backup), settings.host)
+            self._host = choose_name(backup, former_names & listed_names(backup), settings.host)
             self._site_hosts.add(self._host)
-        adoption = plan_adoption(backup, former - {self._host}, self._host)
+        adoption = plan_adoption(backup, former_names - {self._host}, self._host)
         self._backup = adoption.applied_to(backup)
         self._topologies = _names(backup, TOPOLOGY)
         self._nics = Nics(backup)
@@ -135,7 +135,7 @@ class _Plan:
         self._moves = list(self._restored_moves())
         warnings = (
             *(WarningView(code="host-not-adopted", message=problem) for problem in adoption.problems),
-            *self._host_warnings(former),
+            *self._host_warnings(former_names),
             *self._address_warnings(),
             *self._topology_warnings(),
         )
@@ -156,6 +156,7 @@ class _Plan:
         # The host of a renumbered VM writes the deleted rows again, with the reserved addresses.
         for nic, _ in self._addresses.renumbered:
             yield delete_rows(MEMBER, topology=nic.topology, domain=nic.uuid)
+            # Delete the VM's notes too. A note has no network, and stores the VM's UUID in the column `name`.
             yield delete_rows(MEMBER, topology=nic.topology, network="", name=nic.uuid)
         yield delete_rows(MEMBER, host=CLUSTER, network="", problem=RESERVATION)
         yield from (nic.note.insertion() for nic in self._addresses.reserved)
@@ -190,10 +191,11 @@ class _Plan:
                 for _, uuid in elements(row[column]):
                     declared.add((row["name"], self._backup[table][uuid]["name"]))
         moves = sorted(self._backup[MOVE].values(), key=lambda move: int(move["number"]))
-        last = {(move["topology"], move["node"]): move for move in moves}
-        yield from (last[node] | {"host": CLUSTER} for node in sorted(declared & last.keys()))
+        last_moves = {(move["topology"], move["node"]): move for move in moves}
+        for node in sorted(declared & last_moves.keys()):
+            yield last_moves[node] | {"host": CLUSTER}
 
-    def _host_warnings(self, former: set[str]) -> Iterator[WarningView]:
+    def _host_warnings(self, former_names: set[str]) -> Iterator[WarningView]:
         if self._host != self._settings.host:
             yield WarningView(
                 code="host-renamed",
@@ -201,7 +203,7 @@ class _Plan:
                 "list that host. The daemon is restarted",
             )
         for row in sorted(self._backup[TOPOLOGY].values(), key=lambda row: str(row["name"])):
-            missing = sorted(hosts_of(row) - self._site_hosts - former)
+            missing = sorted(hosts_of(row) - self._site_hosts - former_names)
             if missing:
                 yield WarningView(
                     code="hosts-missing",

@@ -105,45 +105,49 @@ def _decode(part: Part) -> Any:
 def _build_model(part: Part) -> Any:
     """Build and validate the Python object that a database row represents. Raises ValidationError."""
     table = part.table
-    value: dict[str, Any] = {
+    attributes: dict[str, Any] = {
         attribute: codec.decode(part.columns[table.column(attribute)])
         for attribute, codec in table.columns.items()
     }
     extra_keys = part.columns.get(EXTRA_KEYS)
     if extra_keys:
         try:
-            merge_extra_keys(extra_keys, value)
+            merge_extra_keys(extra_keys, attributes)
         except ValueError as error:
             details = {"type": "json_invalid", "loc": (EXTRA_KEYS,), "msg": str(error)}
             raise InvalidTopology((_describe_error(part, details),)) from error
     for attribute, columns in held_attributes(table).items():
         children = (part.parts[held.column] for held in columns)
-        value[attribute] = part.compute_cached(attribute, partial(_decode_children, columns), *children)
+        attributes[attribute] = part.compute_cached(attribute, partial(_decode_children, columns), *children)
     if table is NETWORK:
-        unpack_group_settings(value)
+        unpack_group_settings(attributes)
     if table is TOPOLOGY:
-        part.values = value
+        part.values = attributes
     if table.model is None:
-        return value[table.bare]
-    if part.former is None:
-        return table.model.model_validate({**table.constant, **value}, context=STORED)
-    # Validate only the changed attributes, and reuse the previous objects for all other attributes.
-    model, values = part.former
+        return attributes[table.bare]
+    if part.former is None:  # Only the row of a topology keeps its former version.
+        return table.model.model_validate({**table.constant, **attributes}, context=STORED)
+    former_topology, former_attributes = part.former
+    return _update_topology(former_topology, former_attributes, attributes)
+
+
+def _update_topology(
+    topology: Any, former_attributes: Mapping[str, Any], attributes: Mapping[str, Any]
+) -> Any:
+    """Return a copy of a topology with new attributes, and validate only those that have changed."""
     changed = {
         name: new
-        for name, new in value.items()
-        if name not in values or not is_equal_in_order(new, values[name])
+        for name, new in attributes.items()
+        if name not in former_attributes or not is_equal_in_order(new, former_attributes[name])
     }
-    if _only_endpoints_differ(changed.get("nodes"), model.nodes):
+    if _only_endpoints_differ(changed.get("nodes"), topology.nodes):
         # The nodes themselves are already validated. Only the names of the new nodes still need a check.
-        nodes = changed["nodes"]
-        added = {name: node for name, node in nodes.items() if name not in model.nodes}
-        table.model.model_validate({"name": value["name"], "nodes": added}, context=STORED)
-        model = model.model_copy(update={"nodes": changed.pop("nodes")})
-    validated = table.model.model_validate(
-        {**table.constant, "name": value["name"], **changed}, context=STORED
-    )
-    return model.model_copy(
+        nodes = changed.pop("nodes")
+        added = {name: node for name, node in nodes.items() if name not in topology.nodes}
+        Topology.model_validate({"name": attributes["name"], "nodes": added}, context=STORED)
+        topology = topology.model_copy(update={"nodes": nodes})
+    validated = Topology.model_validate({"name": attributes["name"], **changed}, context=STORED)
+    return topology.model_copy(
         update={name: _reuse_rule_tuples(getattr(validated, name), given) for name, given in changed.items()}
     )
 

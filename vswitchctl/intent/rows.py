@@ -87,7 +87,7 @@ class Part:
     - `made_of` is the Python object from which the row was encoded.
     - `decoded` caches the Python object that was decoded from the row.
     - `values` caches a topology's attributes before validation.
-    - `former` keeps the previous `decoded` and `values`, so that only changes need validation.
+    - `former` is the pair of a topology's previous `decoded` and `values`. Only changes then need validation.
     - `kept` caches the results of `compute_cached`.
     - `sources` caches the (path, 'file:line') pairs of an entity and of the entities inside it.
 
@@ -110,6 +110,8 @@ class Part:
 
         Only topology rows and ACL rows cache results. Other rows are small and numerous, so caches for them
         would use too much memory.
+
+        A cache keeps the `function` of its first call, so a `Steady` that is bound to it is kept too.
         """
         if self.table is not TOPOLOGY and self.table is not ACL:
             return function(*inputs)
@@ -231,7 +233,8 @@ def encode_topology(after: Stored) -> Part:
     for router in root.parts[ROUTERS].values():
         router.columns["zone"] = zones.get(f"{ROUTERS}/{router.columns['name']}", 0)
     for end, part in rate_limit_rows(root):
-        part.columns["meter"] = after.meters.get(end, -1) + 1  # See `meters_of`.
+        meter = after.meters.get(end)
+        part.columns["meter"] = 0 if meter is None else meter + 1  # See `meters_of`.
     for acl in root.parts[ACLS].values():
         set_rule_numbers(acl, after.places.get(acl.columns["name"], ()))
     return root
@@ -390,6 +393,7 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
     columns: dict[str, Value] = {}
     for attribute, column, encode in _encoders(table):
         encoded = encode(value if table.bare else getattr(value, attribute))
+        # An empty list or dict is replaced with the shared one.
         columns[column] = encoded or _EMPTY_VALUES.get(type(encoded), encoded)
     if table.model is not None:
         columns[EXTRA_KEYS] = encode_extra_keys(table, value)
@@ -408,8 +412,8 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
     for held in table.holds:
         children = value if table.bare else getattr(value, held.attribute)
         items = _items(held, children) if children or held.form == "single" else ()
-        encoded = [_encode(held.table, child, name, sources) for child in items]
-        parts[held.column] = index_by_key(held.table, encoded) if encoded else _EMPTY_VALUES[dict]
+        child_rows = [_encode(held.table, child, name, sources) for child in items]
+        parts[held.column] = index_by_key(held.table, child_rows) if child_rows else _EMPTY_VALUES[dict]
     return Part(table, columns, parts or _EMPTY_VALUES[dict], made_of=value)
 
 
@@ -431,12 +435,13 @@ def _items(held: ChildColumn, value: Any) -> list[_Item]:
     else:
         named_by = held.table.named_by
         pairs = ((named_by(item) if named_by is not None else "", item) for item in value)
-    entries: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
-    for attribute, implied in held.table.constant.items():
-        entries = [
-            (rank, (name, item)) for rank, (name, item) in entries if getattr(item, attribute) == implied
+    # Number the objects before selecting them, because all columns of an attribute share one order.
+    ranked: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
+    for attribute, required in held.table.constant.items():  # For example, `kind` must be 'bridge'.
+        ranked = [
+            (rank, (name, item)) for rank, (name, item) in ranked if getattr(item, attribute) == required
         ]
-    return [_Item(name, rank, item) for rank, (name, item) in entries]
+    return [_Item(name, rank, item) for rank, (name, item) in ranked]
 
 
 @cache
@@ -486,10 +491,12 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
         if child is not stored_child:
             reuse_positions(child, stored_child)
             child.columns["position"] = position
+            placed[key] = child
         elif position != stored_positions[key]:
+            # The row is shared with the stored topology, so it must be copied instead of modified.
             placed[key] = replace(child, columns={**child.columns, "position": position})
-            continue
-        placed[key] = child
+        else:
+            placed[key] = child
     return placed
 
 
@@ -499,21 +506,21 @@ def allocate_positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> 
     Existing rows keep their stored positions, and new rows fill the gaps. All rows are renumbered if existing
     rows were reordered or a gap is too small.
     """
-    fixed = [stored.get(key) for key in order]
-    highest = max((position for position in fixed if position is not None), default=0)
+    old_positions = [stored.get(key) for key in order]  # A new row has None.
+    highest = max((position for position in old_positions if position is not None), default=0)
     placed: list[int] = []
-    missing = 0
+    new_count = 0  # This counts the new rows since the last existing row.
     # The extra position at the end closes the last gap, and is not part of the result.
     end = highest + POSITION_STRIDE * (len(order) + 1)
-    for position in (*fixed, end):
+    for position in (*old_positions, end):
         if position is None:
-            missing += 1
+            new_count += 1
             continue
         previous = placed[-1] if placed else 0
-        step = min((position - previous) // (missing + 1), POSITION_STRIDE)
+        step = min((position - previous) // (new_count + 1), POSITION_STRIDE)
         if step <= 0:
             return [POSITION_STRIDE * (rank + 1) for rank in range(len(order))]
-        placed += [previous + step * (number + 1) for number in range(missing)]
+        placed += [previous + step * (number + 1) for number in range(new_count)]
         placed.append(position)
-        missing = 0
+        new_count = 0
     return placed[:-1]

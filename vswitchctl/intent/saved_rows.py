@@ -119,6 +119,7 @@ def _held_topologies(tables: Any) -> set[str]:
     removed this host from the topology, the replica lacks the generation, and the deadline decides instead.
     """
     generations = {row.name: row.generation for row in tables[TOPOLOGY.name].rows.values()}
+    # The column `until` holds the deadline in milliseconds since the epoch.
     return {
         row.topology
         for row in tables[CONFIRMATION].rows.values()

@@ -1,6 +1,8 @@
 """Seal finished migrations, so that a host cannot take back a VM or a namespace that has left it.
 
 Until then, the source host may withdraw its handover, because the migration can still fail.
+
+A node's `home` is its host before any migration, and its `base` is the switch to which the topology links it.
 """
 
 from __future__ import annotations
@@ -50,7 +52,11 @@ def select_open_handovers(server: str) -> Mapping[str, Set[str]]:
 
 
 class SealCommand(IntentCommand):
-    """Seals the handovers of a topology, except for a migration whose row is not among `old_rows`."""
+    """Seals the handovers of a topology.
+
+    `old_rows` has the UUIDs of the rows that the caller's previous check has already seen. A migration is
+    sealed only if its row is among them.
+    """
 
     def __init__(self, replica: Replica, topology: str, old_rows: Set[str]) -> None:
         self._replica = replica
@@ -88,19 +94,20 @@ class SealCommand(IntentCommand):
         for name in sorted(moves.keys() | handed_over):
             node = stored.topology.nodes.get(name)
             home = homes.get(name, "")
-            last = find_last_move(moves[name], home, bases.get(name, ""))
-            host = home if last is None else last.to
-            open_move = last if last is not None and last.host != CLUSTER else None
+            last_move = find_last_move(moves[name], home, bases.get(name, ""))
+            host = home if last_move is None else last_move.to
+            # A move in the cluster's name is a seal. Any other move is still open.
+            open_move = last_move if last_move is not None and last_move.host != CLUSTER else None
             if not may_move(node) or host not in stored.hosts:
                 continue
             if open_move is not None and ids[open_move] not in self._old_rows:
                 continue  # The migration is too recent, and may still fail.
             if isinstance(node, Vm) and name not in stored.declared.nodes:  # The VM joined through libvirt.
-                chain = notes.chain(node.domain)
+                owners = notes.chain(node.domain)
                 hosts_with_nics = {row.host for row in nics[node.domain]}
                 # A takeover by an older release is not sealed, because the host that failed may undo it.
-                is_held_by_home = chain[-1:] == [home]
-                needs_seal = open_move is not None or host != home or len(chain) > 1
+                is_held_by_home = bool(owners) and owners[-1] == home
+                needs_seal = open_move is not None or host != home or len(owners) > 1
                 if is_held_by_home and host in hosts_with_nics and needs_seal:
                     yield from assign_joined_vm(host, name, nics[node.domain], moves[name])
             elif open_move is not None:
@@ -134,13 +141,17 @@ def follow_change(replica: Replica, before: Topology, after: Topology) -> Iterat
         if last is None:
             continue
         followed = follow_renamed_bridge(last, before, after)
-        loses_host = last.host != CLUSTER and not before.hosts.keys() <= after.hosts.keys()
+        is_open = last.host != CLUSTER
+        removes_host = bool(before.hosts.keys() - after.hosts.keys())
+        is_bridge_renamed = followed != last
         is_in_place = may_move(after.nodes.get(name)) and new_bases.get(name) == followed.base
         if name in before.nodes and not is_in_place:
+            # The change removes the node, links it to another switch or no longer lets it move.
             yield delete_rows(MOVE, topology=after.name, node=name)
         elif last.to not in after.hosts:
+            # The destination host has left the topology, so the seal ends.
             yield delete_rows(MOVE, host=CLUSTER, topology=after.name, node=name)
-        elif loses_host or followed != last:
+        elif (is_open and removes_host) or is_bridge_renamed:
             yield from assign_node(followed._replace(host=CLUSTER), node_moves)
 
 

@@ -39,6 +39,7 @@ def to_shared_part(after: Stored, old: Part) -> Part:
     old_nodes = _node_rows(old)
     changed = {}
     for name, node in topology.nodes.items():
+        # Node names are unique, so the index in a node's key is always 0.
         row = old_nodes.get((name, 0))
         if row is None or Section.NODES.id(name) in outdated or not is_equal_in_order(node, row.decoded):
             changed[name] = node

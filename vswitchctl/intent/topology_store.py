@@ -160,8 +160,11 @@ class TopologyStore(IntentClient):
         return generations
 
     def text(self, name: str, generation: int) -> EncryptedText:
-        """Return the last text up to a generation, which is empty if there is none. Raises Unreachable."""
-        replica = self._connection.idl
+        """Return the topology file of a generation, or else of the latest earlier generation that has one.
+
+        The result is empty if no such file is stored. Raises Unreachable.
+        """
+        idl = self._connection.idl
         with self._reading():
             past = self._replica.past(name)
             row = past.last_text_row(generation) if past is not None else None
@@ -170,8 +173,8 @@ class TopologyStore(IntentClient):
             is_earlier = row.number != generation
             if not self._connection.updated.wait_for(lambda: self.connected, self._connection.timeout):
                 raise self._connection.unreachable("The stored file cannot be read in this state")
-            server = replica.server
-        with replica.identity.shown():
+            server = idl.server
+        with idl.identity.shown():
             text = select_text(server, str(row.uuid))
         # A text without a digest is one of an earlier generation (see `EncryptedText`).
         return text._replace(digest="") if is_earlier and text.token else text

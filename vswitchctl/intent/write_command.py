@@ -98,7 +98,11 @@ class Written(NamedTuple):
 
 
 class _ShiftedChange(NamedTuple):
-    """The encoded line offsets, and a change and its result with the 'file:line' values for the rows."""
+    """A change as it is written to the rows.
+
+    `shifts` has the encoded line shifts. `change` and `after` have the 'file:line' values of the rows,
+    which give the real locations only after the shifts are added.
+    """
 
     shifts: str
     change: ChangeSet
@@ -141,14 +145,14 @@ class WriteCommand(UserWrite):
         is_new_generation = _needs_new_generation(before, prepared.after)
         past = self._replica.past(self._name)
         generation = next_generation(old_generation, past) if is_new_generation else old_generation
-        revision = old_rows.columns["revision"] if old_rows is not None else 0
-        rows, shifts, sources = self._build_rows(prepared, before, old_rows, generation, revision)
+        old_revision = old_rows.columns["revision"] if old_rows is not None else 0
+        rows, shifts, sources = self._build_rows(prepared, before, old_rows, generation, old_revision)
         after = replace(prepared.after, generation=generation, sources=sources)
 
         transaction = self._confirmation_operations(waiting, old_generation, generation)
         rows_differ = rows != old_rows
+        revision = old_revision + 1 if rows_differ else old_revision
         if rows_differ:
-            revision += 1
             rows.columns["revision"] = revision
             rows.columns |= shift_columns(shifts, revision)
             transaction += self._address_guards(tables, before, after)
@@ -172,7 +176,8 @@ class WriteCommand(UserWrite):
             # Without a row, `Replica.wrote` records nothing. That is right for a partial update that changed
             # nothing, because it has not filled the columns that an older release may have left empty.
             return Outcome(transaction, Written(after, row=None, revision=revision))
-        return Outcome(transaction, Written(after, row=(old_rows or rows).row, revision=revision))
+        row_uuid = rows.row if old_rows is None else old_rows.row
+        return Outcome(transaction, Written(after, row=row_uuid, revision=revision))
 
     def _build_rows(
         self,
@@ -184,7 +189,7 @@ class WriteCommand(UserWrite):
     ) -> _NewRows:
         """Encode the changed topology, by editing its old rows if possible and otherwise from scratch."""
         shifted = self._shift_lines(prepared.change, prepared.after, old_rows)
-        kept_sources = None
+        kept_sources = None  # An edit of a single entity keeps the sources. Otherwise, the rows supply them.
         if (
             old_rows is not None
             and before is not None
@@ -252,12 +257,7 @@ class WriteCommand(UserWrite):
         elif self.is_document and change.sources:
             shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(old_sources))
         else:
-            # Keep the old offsets, except for the objects whose location the change sets.
-            kept_shifts = LineShifts.decode(old_shifts).excepting(change.sources).encode()
-            sources = change.applied_sources(flat_sources(old_sources)) if kept_shifts else after.sources
-            if kept_shifts == old_shifts:
-                kept_shifts = old_shifts  # Keep the same object, so that its derived data stays cached.
-            return _ShiftedChange(kept_shifts, change, replace(after, sources=sources))
+            return _keep_shifts(change, after, old_shifts, old_sources)
         if not old_shifts and not shifts.ranges:
             return _ShiftedChange("", change, after)
         change_for_rows = replace(change, sources=source_changes(sources, old_sources))
@@ -354,6 +354,17 @@ class WriteCommand(UserWrite):
         return _HistoryLabel("apply", differences)
 
 
+def _keep_shifts(
+    change: ChangeSet, after: Stored, old_shifts: str, old_sources: Mapping[str, str]
+) -> _ShiftedChange:
+    """Keep the old line shifts, except for the objects whose location the change sets."""
+    kept_shifts = LineShifts.decode(old_shifts).excepting(change.sources).encode()
+    sources = change.applied_sources(flat_sources(old_sources)) if kept_shifts else after.sources
+    if kept_shifts == old_shifts:
+        kept_shifts = old_shifts  # Use the old string object, because the caches compare by identity.
+    return _ShiftedChange(kept_shifts, change, replace(after, sources=sources))
+
+
 def _needs_new_generation(before: Stored | None, after: Stored) -> bool:
     return before is None or before.topology != after.topology or _is_renumbered(before, after)
 
@@ -382,6 +393,7 @@ def _amend_history(
         return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)
     all_sources = {**flat_sources(before.sources), **change.sources}
+    # An empty location in a change removes the object's location.
     sources = {path: line for path, line in all_sources.items() if line}
     return replace_patch_operations(past, create_patch(form_of(after.topology, sources), old))
 

@@ -174,10 +174,10 @@ class Lab:
         The hosts start in parallel, but the first host creates the database cluster before the other hosts
         join.
         """
-        self._start(self._underlay_machine, "")
+        self._start(self._underlay_machine, hosts_entries="")
         underlay = self._underlay(plan)
-        underlay.lay()
-        underlay.mend()
+        underlay.lay()  # Create the bridges.
+        underlay.mend()  # Repair the links that faults have broken.
         self._switches(plan).lay()
         _run_for_each_host(plan.hosts, lambda host: self._power_on(plan, host, report))
         new_hosts = [
@@ -335,7 +335,8 @@ def _run_for_each_host(hosts: Sequence[LabHost], work: Callable[[LabHost], None]
 
     If any calls fail, the exception of the first failed host in `hosts` is raised.
     """
-    with ThreadPoolExecutor(limit or len(hosts) or 1) as threads:
+    thread_count = limit or max(len(hosts), 1)  # The executor needs at least one thread.
+    with ThreadPoolExecutor(thread_count) as threads:
         futures = [threads.submit(work, host) for host in hosts]
     for future in futures:
         future.result()

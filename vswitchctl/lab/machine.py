@@ -170,6 +170,7 @@ class Machine:
             # Treat the lab host as stopped once init has exited or only zombie processes remain.
             # Init may never exit, because the kernel makes it wait until all zombies have been reaped.
             # If the lab runs in a container, commands started from outside may stay zombies forever.
+            # Check after a short wait, and once more after a long one.
             for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
                 has_init_exited = bool(poll.poll(seconds * 1000))
                 if has_init_exited or not any(process.runs for process in _list_processes(init.pid)):
@@ -258,6 +259,7 @@ class Machine:
             with suppress(ProcessLookupError):
                 handle = pidfd_open(pid)
                 try:
+                    # Look up the PID again, in case another process reused it before `pidfd_open`.
                     if self.processes().get(daemon) == pid:
                         pidfd_send_signal(handle, signal.SIGKILL)
                         wait_exit(pid, KILL_TIMEOUT)
