@@ -80,14 +80,14 @@ def can_edit_rows(change: ChangeSet, before: Stored, after: Stored) -> bool:
     if len(nodes) != 1 or not only_nodes_and_links:
         return False
     name, node = next(iter(nodes.items()))
-    versions = node, before.topology.nodes.get(name)
-    if not all(version is None or isinstance(version, EndpointNode) for version in versions):
+    new_and_old_node = node, before.topology.nodes.get(name)
+    if not all(version is None or isinstance(version, EndpointNode) for version in new_and_old_node):
         return False
     # The change may touch only the links and the source lines that belong to this node.
     node_links = tuple(link for link in change.written("links") if is_of(link, name))
-    allowed = node_change_set(before.topology, name, node, node_links)
-    has_only_node_links = links.keys() <= allowed.entities["links"].keys()
-    return has_only_node_links and change.sources.keys() <= allowed.sources.keys()
+    node_only_change = node_change_set(before.topology, name, node, node_links)
+    has_only_node_links = links.keys() <= node_only_change.entities["links"].keys()
+    return has_only_node_links and change.sources.keys() <= node_only_change.sources.keys()
 
 
 def _renumbers_only(nodes: Collection[str], old: Mapping[str, int], new: Mapping[str, int]) -> bool:

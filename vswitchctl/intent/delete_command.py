@@ -28,7 +28,7 @@ from vswitchctl.intent.history_rows import (
 from vswitchctl.intent.joined_nic_notes import RESERVATION
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.reservations import delete_orphans, reserve_displaced
-from vswitchctl.intent.row_diff import revision_guard
+from vswitchctl.intent.row_diff import Operation, revision_guard
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
 from vswitchctl.intent.token_commands import find_ended_tokens
@@ -71,40 +71,36 @@ class DeleteTopologyCommand(UserWrite):
         name = self._name
         part = self._replica.part(name)
         stored = self._replica.stored(name)
-        past = self._replica.past(name)
+        history = self._replica.past(name)
         if part is None:
             raise unknown_topology(name)
         generation = part.columns["generation"]
         refuse_outdated(name, self._expected, generation)
-        waiting = unconfirmed_at(tables, name, generation)
+        confirmation = unconfirmed_at(tables, name, generation)
         if self._unconfirmed:
-            require_unconfirmed(waiting, name)
+            require_unconfirmed(confirmation, name)
+        destroy_generation = next_generation(generation, history)
         known_topologies = {
             *read_histories(tables),
             *(row.name for row in tables[TOPOLOGY.name].rows.values()),
         }
-        of_topology = ["topology", "==", name]
-        of_cluster = [of_topology, ["host", "==", CLUSTER]]
         operations = [
-            *end_confirmation_operations(waiting, name),
+            *end_confirmation_operations(confirmation, name),
             revision_guard(part),
             {"op": "delete", "table": TOPOLOGY.name, "where": [["_uuid", "==", ["uuid", str(part.row)]]]},
-            {"op": "delete", "table": APPLIED, "where": [of_topology]},
-            {"op": "delete", "table": MOVE, "where": of_cluster},
-            # In a note, the column `problem` holds the kind, and `portgroup` holds a reservation's tenant.
-            {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["problem", "!=", RESERVATION]]},
-            # A reservation without a tenant must not pass to the next topology of this name.
-            {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["portgroup", "==", ""]]},
+            *_delete_reports_and_notes(name),
             *delete_orphans(tables, known_topologies),
         ]
         hosts = reporting_hosts(tables, name) - {self._host}
         if stored is not None:
-            operations += reserve_displaced(tables, stored, None, next_generation(generation, past))
+            operations += reserve_displaced(tables, stored, None, destroy_generation)
             freed = travelling_numbers(stored)
-            operations += freed_operations(tables, stored, freed, next_generation(generation, past))
+            operations += freed_operations(tables, stored, freed, destroy_generation)
             # This host needs no report to follow its own removal. It is included only if numbers were freed,
             # because they stay blocked until every host has reported the removal.
-            hosts |= stored.hosts if freed else stored.hosts - {self._host}
+            hosts |= stored.hosts
+            if not freed:
+                hosts.discard(self._host)
         operations += await_removal(self._replica, name, hosts, generation)
         form = form_of(stored.topology, stored.sources) if stored is not None else Form()
         ended_tokens = find_ended_tokens(tables, name, ())
@@ -113,13 +109,28 @@ class DeleteTopologyCommand(UserWrite):
         step = Step(
             topology=name,
             before=generation if stored is not None else 0,
-            number=next_generation(generation, past),
+            number=destroy_generation,
             kind="destroy",
             summary=ended_tokens.added_to(f"{unconfirmed_prefix(self._unconfirmed)}{contents}"),
             host=self._host,
             by=self._by,
             back=create_patch(Form(), form),
         )
-        operations += add_generation_operations(step, past)
+        operations += add_generation_operations(step, history)
+        # Leave room for the history of this topology.
         operations += prune_history_operations(tables, MAX_DESTROYED_HISTORIES - 1)
         return Outcome(operations, stored)
+
+
+def _delete_reports_and_notes(name: str) -> list[Operation]:
+    """Delete the reports on a topology, and its moves and notes of VMs (see `joined_nic_notes.py`)."""
+    of_topology = ["topology", "==", name]
+    of_cluster = [of_topology, ["host", "==", CLUSTER]]
+    return [
+        {"op": "delete", "table": APPLIED, "where": [of_topology]},
+        {"op": "delete", "table": MOVE, "where": of_cluster},
+        # In a note, the column `problem` holds the kind, and `portgroup` holds a reservation's tenant.
+        {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["problem", "!=", RESERVATION]]},
+        # A reservation without a tenant must not pass to the next topology of this name.
+        {"op": "delete", "table": MEMBER, "where": [*of_cluster, ["portgroup", "==", ""]]},
+    ]

@@ -138,11 +138,11 @@ def _read_progress(tables: Any) -> dict[tuple[str, str], int]:
         for host in hosts:
             progress[name, host] = 0  # The host's report, if there is one, replaces this value below.
     # After a reboot, a host may return to the last confirmed generation (see `saved_rows.py`).
-    confirmed = {row.topology: row.back for row in tables[CONFIRMATION].rows.values()}
+    last_confirmed = {row.topology: row.back for row in tables[CONFIRMATION].rows.values()}
     for row in tables[APPLIED].rows.values():
         report = read_columns(row, ("topology", "host", "generation", "status"))
         name, host, generation, status = report.values()
-        after_reboot = confirmed.get(name, generation)
+        after_reboot = last_confirmed.get(name, generation)
         is_applied = status == Status.IN_SYNC.value
         progress[name, host] = min(generation, after_reboot) if is_applied else 0
     return progress

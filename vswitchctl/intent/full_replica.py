@@ -134,7 +134,8 @@ class FullReplica:
     def _use_available_replica(self) -> Iterator[IntentDatabase]:
         """Yield a client for the whole database, or for this host's cached data during an outage."""
         with self._use_full_replica() as database:
-            yield self._host_replica if self._host_replica.cut_off and not database.loaded else database
+            is_unavailable = self._host_replica.cut_off and not database.loaded
+            yield self._host_replica if is_unavailable else database
 
     @contextmanager
     def _use_full_replica(self) -> Iterator[IntentDatabase]:

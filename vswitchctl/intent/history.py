@@ -97,10 +97,10 @@ def outline_of(topology: Topology) -> Form:
 def forms_of(
     change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
 ) -> tuple[Form, Form]:
-    """Return two dictionaries that hold a topology's changed objects before and after a change.
+    """Return two forms that hold a topology's changed objects before and after a change.
 
     `ordered` names the sections, such as 'nodes', whose order an undo must restore. In those sections, the
-    dictionaries also list the names of the unchanged objects.
+    forms also list the names of the unchanged objects.
     """
     return (
         _reduced_form(change, before.topology, _old_sources(change, before), ordered),
@@ -117,16 +117,16 @@ def _reduced_form(
     change: ChangeSet, topology: Topology, sources: Mapping[str, str], ordered: Collection[str]
 ) -> Form:
     """Return the form of only those settings and objects of `topology` that `change` touches."""
-    empty = Topology(name=topology.name)
+    empty_topology = Topology(name=topology.name)
     settings = {key: getattr(topology, key) for key in change.settings}
     known_sources = {path: line for path, line in sources.items() if line}
-    form = form_of(empty.model_copy(update=settings), known_sources)
+    form = form_of(empty_topology.model_copy(update=settings), known_sources)
     for section in change.sections:
         entities = named_entities(topology, section)
         if not entities:
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
-        dumped = _dump_entities(empty, section, changed)
+        dumped = _dump_entities(empty_topology, section, changed)
         # To record the order of the objects, add each unchanged object with the dummy value True.
         # Dummy values are equal in the old and new version, so they never appear in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
@@ -134,9 +134,9 @@ def _reduced_form(
     return form
 
 
-def _dump_entities(empty: Topology, section: str, entities: dict[str, Any]) -> Form:
+def _dump_entities(empty_topology: Topology, section: str, entities: dict[str, Any]) -> Form:
     """Convert objects to plain dictionaries, by dumping a topology that contains only these objects."""
-    topology = ChangeSet({section: entities}).applied(empty)
+    topology = ChangeSet({section: entities}).applied(empty_topology)
     dumped = form_of(topology, {})["topology"].get(section, {})
     # Keep the given names, because a link's name may depend on the links that were left out.
     return dict(zip(entities, dumped.values(), strict=True))
@@ -314,7 +314,8 @@ def _describe_section_changes(section: str, old: Mapping[str, Any], new: Mapping
 def _describe_action(section: str, names: Iterable[str], what: str) -> Iterator[str]:
     changed_names = list(names)
     if len(changed_names) == 1:
-        name = changed_names[0].partition(" ")[0]
+        # The name of a link ends with a number for parallel links, as in 'br-a--br-b 0'. Leave it out.
+        name, _, _ = changed_names[0].partition(" ")
         yield f"{NOUNS[section]} {name} {what}"
     elif changed_names:
         yield f"{counted(len(changed_names), NOUNS[section])} {what}"

@@ -1,4 +1,7 @@
-"""Read the history of a topology from the replica, and build the operations that update the history."""
+"""Read the history of a topology from the replica, and build the operations that update the history.
+
+A generation may also store a text, which is the topology file that was applied (see `text_rows.py`).
+"""
 
 from __future__ import annotations
 
@@ -165,16 +168,17 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         )
     refs = [["named-uuid", operation["uuid-name"]] for operation in inserts]
     columns = {"latest": step.number, "destroyed": now if step.kind == "destroy" else 0}
-    if past is None:
+    if past is None:  # The topology gets its first history.
         row = {"topology": step.topology, **columns, "generations": ["set", refs]}
         return [*inserts, {"op": "insert", "table": HISTORY, "row": row}]
-    guard = [_row_operation(past.row, HISTORY, "wait", **_unchanged_condition(past))]
-    if not is_continuous:
+    guard = _row_operation(past.row, HISTORY, "wait", **_unchanged_condition(past))
+    if not is_continuous:  # The old patches do not apply to this version, so the history starts again.
         return [
-            *guard,
+            guard,
             *inserts,
             _row_operation(past.row, HISTORY, "update", row={**columns, "generations": ["set", refs]}),
         ]
+    # Append to the history, and delete the generations above the limit.
     mutations = [["generations", "insert", ["set", refs]]]
     surplus = max(0, len(past.rows) + 1 - MAX_GENERATIONS)
     expired = list(past.rows)[:surplus]
@@ -182,9 +186,9 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
     if expired:
         deleted, preserve_text = _expire(past, expired)
         mutations.append(["generations", "delete", ["set", [_uuid(row) for row in deleted]]])
-    previous_row = past.rows[step.before or past.latest]
+    previous_row = past.rows[past.latest]  # The history is continuous, so this is the previous version.
     return [
-        *guard,
+        guard,
         *inserts,
         *preserve_text,
         _row_operation(previous_row, GENERATION, "update", row={"back": encode_patch(step.back)}),
@@ -201,10 +205,13 @@ def _expire(past: StoredHistory, numbers: list[int]) -> tuple[list[Any], list[Op
     """
     rows = [past.rows[number] for number in numbers]
     oldest_kept = past.rows.get(numbers[-1] + 1)
-    text_row = None if oldest_kept is None else past.last_text_row(oldest_kept.number)
-    if oldest_kept is None or text_row is None or text_row is oldest_kept or not text_row.text_size:
+    if oldest_kept is None:
         return rows, []
+    text_row = past.last_text_row(oldest_kept.number)
+    if text_row is None or text_row is oldest_kept or not text_row.text_size:
+        return rows, []  # No text that is still needed would be deleted.
     names = ("number", "time", "kind", "summary", "host", "by", "back")
+    # The digest is cleared, because the generation that takes over the row has no text of its own.
     columns = {name: getattr(oldest_kept, name) for name in names} | {"text_digest": ""}
     deleted = [row for row in (*rows, oldest_kept) if row is not text_row]
     return deleted, [_row_operation(text_row, GENERATION, "update", row=columns)]

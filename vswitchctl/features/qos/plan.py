@@ -46,22 +46,24 @@ def refuse_uplink_queues(
     if not may_have_queues(here):
         return
     ends = attachments(here)
-    ports = {}
-    for port in queued_ports(here, lambda bridge: datapath_type(bridge, facts) == "system", ends, ends):
+    port_by_device = {}
+    for port in queued_ports(
+        here, lambda bridge: datapath_type(bridge, facts) == "system", senders=ends, ports=ends
+    ):
         node = here.nodes.get(port.end)
         if isinstance(node, Uplink):
             for device in node.interfaces:
-                ports[device] = port
-    if not ports:
+                port_by_device[device] = port
+    if not port_by_device:
         return
     existing_qdiscs = qdiscs()
-    link_speeds = speeds(ports.keys())
-    queued = set[str]()
+    link_speeds = speeds(port_by_device.keys())
+    devices_with_our_queues = set[str]()
     for key, spec in ovs.owned.ports.items():
         if spec.queues is not None:
-            queued.update(spec.devices(key.name))
-    for device, port in ports.items():
-        if device in existing_qdiscs and device not in queued:
+            devices_with_our_queues.update(spec.devices(key.name))
+    for device, port in port_by_device.items():
+        if device in existing_qdiscs and device not in devices_with_our_queues:
             raise Conflict(
                 (
                     f"nodes/{port.end}: vswitchctl cannot create queues on device '{device}' without "

@@ -36,7 +36,7 @@ METER_SLOT_KINDS: tuple[tuple[Direction, str], ...] = (
 Directions are from the endpoint's point of view. The order must match `openflow_apps/qos/app.py`.
 """
 
-NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)
+NO_COUNT = MeterCount(flows=0, packets=0, octets=0, dropped=(0, 0), seconds=0.0)
 """All-zero counters, shown for a new meter until the switch reports statistics for it."""
 
 
@@ -206,5 +206,5 @@ def _select_bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
     """Return the given bridge, or all bridges if `bridge` is None. Raise NotFound if it is unknown."""
     if bridge is None:
         return tuple(sorted(names.bridges))
-    names.bridge(bridge)
+    names.bridge(bridge)  # This call raises NotFound for an unknown bridge.
     return (bridge,)

@@ -35,12 +35,12 @@ _routing = Step(RouterPlan, routing_plan, _mtu_limits)
 def _routers(
     items: Items, routing: RouterPlan, neighbours: Mapping[int, Sequence[Neighbour]]
 ) -> Mapping[str, tuple[SwitchRouter, ...]]:
-    def complete(bridge: str, router: SwitchRouter) -> SwitchRouter:
-        entries = [neighbours.get(network.tag, ()) for network in router.networks]
-        return items.get((bridge, router.number), with_neighbours, router, entries)
+    def add_neighbours(bridge: str, router: SwitchRouter) -> SwitchRouter:
+        neighbours_per_network = [neighbours.get(network.tag, ()) for network in router.networks]
+        return items.get((bridge, router.number), with_neighbours, router, neighbours_per_network)
 
     return {
-        bridge: tuple(complete(bridge, router) for router in routers)
+        bridge: tuple(add_neighbours(bridge, router) for router in routers)
         for bridge, routers in routing.by_bridge.items()
     }
 
@@ -61,10 +61,12 @@ def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocatio
     for network, hops in routing.outside_hops.items():
         attached = plan.paths[network].attached
         lans = plan.links.lans.get(network, {})
+        # These (bridge, MAC address) pairs need no entry, because the bridge looks the next hop up.
         resolved = {(attached[hop.uplink], hop.mac) for hop in hops if hop.asked is not None}
-        for mac, hop in {hop.mac: hop for hop in hops}.items():
+        hop_by_mac = {hop.mac: hop for hop in hops}  # `hops` lists a next hop once for each uplink.
+        for mac, hop in hop_by_mac.items():
             if hop.uplink in lans:
-                end = ""
+                end = ""  # The next hop is located at the LAN itself, not at one of its uplinks.
                 switch = lans[hop.uplink]
             else:
                 end = hop.uplink
@@ -86,9 +88,16 @@ def _next_hops(
             bridge = plan.paths[network].attached[hop.uplink]
             ofport = numbers.get((bridge, hop.uplink))
             if hop.asked is not None and ofport is not None:
-                version, address, gateway = hop.asked
-                source = gateway, routing.gateways[tag]
-                by_bridge[bridge].append(NextHop(tag, version, address, hop.mac, source, ofport, hop.owner))
+                next_hop = NextHop(
+                    tag=tag,
+                    version=hop.asked.version,
+                    address=hop.asked.address,
+                    mac=hop.mac,
+                    gateway=(hop.asked.gateway_ip, routing.gateways[tag]),
+                    ofport=ofport,
+                    owner=hop.owner,
+                )
+                by_bridge[bridge].append(next_hop)
     order = attrgetter("tag", "version", "address")
     return {bridge: tuple(sorted(hops, key=order)) for bridge, hops in by_bridge.items()}
 

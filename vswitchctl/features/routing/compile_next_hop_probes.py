@@ -21,6 +21,9 @@ from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.routing import gateway_towards, next_hop_network
 
+_UNKNOWN_MAC = 0
+"""The `mac` of a probe whose next hop has no declared MAC address."""
+
 
 class NextHopProbes:
     """Collects the health probes that this host's bridges send to the next hops of one topology.
@@ -59,23 +62,22 @@ class NextHopProbes:
         topology = self._topology
         tag = self._plan.tags[network]
         routers = dict.fromkeys(name for name, _ in self._next_hops[network])
-        macs: dict[str, str] = {}
+        mac_by_hop: dict[str, str] = {}
         for name in routers:
-            macs |= declared_macs(topology.routers[name])
+            mac_by_hop |= declared_macs(topology.routers[name])
         uplinks_by_mac: dict[int, list[str]] = defaultdict(list)
         for hop in outside:
             uplinks_by_mac[hop.mac].append(hop.uplink)
         learned_hops = _index_learned_hops(learned, tag)
         for name, via in self._next_hops[network]:
             unplaced = self._describe_probe(name, network, via)
-            mac = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
+            mac = mac_number(mac_by_hop.get(via) or topology.next_hop_mac(network, via))
             if mac in uplinks_by_mac:
+                declared_mac = mac if via in mac_by_hop else _UNKNOWN_MAC
                 probes = []
-                declared_mac = mac if via in macs else 0
-                for uplink in uplinks_by_mac[mac]:
-                    for probe in self._at_port_towards(unplaced, uplink, declared_mac):
-                        learned_hop = learned_hops.get((probe.bridge, probe.ofport, mac))
-                        probes.append(replace(probe, learned=learned_hop))
+                for probe in self._at_uplinks(unplaced, uplinks_by_mac[mac], declared_mac):
+                    learned_hop = learned_hops.get((probe.bridge, probe.ofport, mac))
+                    probes.append(replace(probe, learned=learned_hop))
             else:
                 probes = list(self._at_virtual_ip(unplaced)) or list(self._at_endpoint(unplaced, via))
             for probe in probes:
@@ -89,6 +91,11 @@ class NextHopProbes:
         gateway_ip = int(gateway_towards(self._topology.networks[network], address) or 0)
         gateway = gateway_ip, self._routing.gateways[tag]
         return NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
+
+    def _at_uplinks(self, probe: NextHopProbe, uplinks: Sequence[str], mac: int) -> Iterator[NextHopProbe]:
+        """Yield the probes for a next hop on a physical LAN."""
+        for uplink in uplinks:
+            yield from self._at_port_towards(probe, uplink, mac)
 
     def _at_endpoint(self, probe: NextHopProbe, via: str) -> Iterator[NextHopProbe]:
         """Yield the probes for a next hop that is the declared address of an endpoint."""
@@ -117,9 +124,14 @@ class NextHopProbes:
         switch = paths.attached.get(end, "")
         for bridge in sorted(self._plan.site.bridges):
             neighbour = paths.next_hop.get((bridge, switch), "")
-            if bridge == switch or isinstance(nodes.get(neighbour), LinuxBridge):
-                ofport = self._ofports.get((bridge, end if bridge == switch else neighbour), 0)
-                yield replace(probe, bridge=bridge, end=end, ofport=ofport, mac=mac)
+            if bridge == switch:
+                port_towards = end
+            elif isinstance(nodes.get(neighbour), LinuxBridge):
+                port_towards = neighbour
+            else:
+                continue
+            ofport = self._ofports.get((bridge, port_towards), 0)
+            yield replace(probe, bridge=bridge, end=end, ofport=ofport, mac=mac)
 
     def _at_virtual_ip(self, probe: NextHopProbe) -> Iterator[NextHopProbe]:
         """Yield the probes for a next hop that is a virtual IP (VRRP).
@@ -127,12 +139,15 @@ class NextHopProbes:
         Each local bridge with a route through that next hop gets a probe, because each bridge learns the MAC
         address separately.
         """
-        for entries, router in self._routing.routers:
+        # The field `floating` of a route holds the address of its next hop if that is a virtual IP.
+        for entry_bridges, router in self._routing.routers:
             if router.owner == probe.owner and any(
                 (route.tag, route.version, route.floating) == (probe.tag, probe.version, probe.address)
                 for route in router.routes
             ):
-                yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
+                yield from (
+                    replace(probe, bridge=name) for name in sorted(entry_bridges & self._plan.site.bridges)
+                )
 
     def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
         """Yield the MAC addresses from which a reply to a probe of a virtual IP (VRRP) may come.
@@ -147,7 +162,7 @@ class NextHopProbes:
                     first, length = source.prefix
                     host_bits = ADDRESS_BITS[source.version] - length
                     is_in_prefix = (first >> host_bits) == (probe.address >> host_bits)
-                    if is_in_prefix and probe.mac in (0, source.mac):
+                    if is_in_prefix and probe.mac in (_UNKNOWN_MAC, source.mac):
                         yield source
 
 

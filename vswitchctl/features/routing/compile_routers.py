@@ -38,6 +38,9 @@ EntryBridges = frozenset[str]
 _AddressKey = tuple[int, int, int]
 """An IP address in a network, as (VLAN tag, IP version, address)."""
 
+_NO_FIXED_MAC = 0
+"""Stands for the MAC address of a virtual IP, which moves between endpoints."""
+
 
 class RouterPlan:
     """The compiled routers of a topology, with their gateway MAC addresses and external next hops."""
@@ -55,7 +58,7 @@ class RouterPlan:
         for bridge in plan.bridges:
             mtus = {plan.tags[network]: mtu for network, mtu in mtu_limits[bridge].items()}
             self.by_bridge[bridge] = tuple(
-                with_mtus(router, mtus) for entries, router in self.routers if bridge in entries
+                with_mtus(router, mtus) for entry_bridges, router in self.routers if bridge in entry_bridges
             )
 
 
@@ -64,11 +67,11 @@ def switch_routers(
 ) -> tuple[tuple[EntryBridges, SwitchRouter], ...]:
     """Return each compiled router together with the bridges that need the router."""
     routers = all_routers(topology)
-    floating = find_virtual_ip_ranges(topology) if routers else {}
+    virtual_ip_ranges = find_virtual_ip_ranges(topology) if routers else {}
     return tuple(
         (
             links.entry_bridges(networks_of(routers[name])),
-            _compile_router(topology, tags, name, number, floating, routers[name]),
+            _compile_router(topology, tags, name, number, virtual_ip_ranges, routers[name]),
         )
         for name, number in router_numbers(topology).items()
     )
@@ -86,17 +89,25 @@ def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
     return replace(router, networks=networks, routes=routes)
 
 
+class MacLookup(NamedTuple):
+    """The address to look up with ARP or neighbour discovery, and the source address of the request."""
+
+    version: int
+    address: int
+    gateway_ip: int
+
+
 class OutsideHop(NamedTuple):
     """A next hop on a physical LAN, and one uplink that leads to it.
 
     If the MAC address is unknown, `mac` is a placeholder. `asked` then holds the data for ARP or neighbour
-    discovery: (IP version, next hop address, gateway address).
+    discovery, and is None otherwise.
     """
 
     mac: int
     uplink: str
     owner: Owner
-    asked: tuple[int, int, int] | None
+    asked: MacLookup | None
 
 
 def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
@@ -122,10 +133,10 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
         mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
         if mac not in seen:
             seen.add(mac)
-            lookup = via.version, int(via), int(gateway_towards(topology.networks[network], via) or 0)
-            needed_lookup = None if route.via in macs else lookup
+            gateway_ip = int(gateway_towards(topology.networks[network], via) or 0)
+            asked = None if route.via in macs else MacLookup(via.version, int(via), gateway_ip)
             for uplink in uplinks_of(topology, network):
-                yield OutsideHop(mac, uplink, Owner(topology.name, Section.ROUTERS.id(name)), needed_lookup)
+                yield OutsideHop(mac, uplink, Owner(topology.name, Section.ROUTERS.id(name)), asked)
 
 
 def declared_macs(router: Router) -> dict[str, str]:
@@ -162,26 +173,27 @@ def _compile_router(
     tags: Mapping[str, int],
     name: str,
     number: int,
-    ranges: Mapping[str, tuple[AnyNetwork, ...]],
+    virtual_ip_ranges: Mapping[str, tuple[AnyNetwork, ...]],
     router: Router,
 ) -> SwitchRouter:
     # A router that the topology does not declare is the implicit router of an outside network.
-    outer = router.networks[0] if name not in topology.routers else None
-    owner = Owner(topology.name, Section.ROUTERS.id(name) if outer is None else Section.NETWORKS.id(outer))
+    is_implicit = name not in topology.routers
+    entity = Section.NETWORKS.id(router.networks[0]) if is_implicit else Section.ROUTERS.id(name)
+    owner = Owner(topology.name, entity)
     networks = tuple(
         sorted((_compile_network(topology, network, tags[network]) for network in router.networks), key=_tag)
     )
-    floating = RouterVirtualIps(topology, router, tags, ranges)
+    router_ips = RouterVirtualIps(topology, router, tags, virtual_ip_ranges)
     neighbours = _neighbours(topology, router, tags, owner)
     # A next hop whose route declares a MAC address is not treated as a virtual IP.
     hops_with_mac = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
     virtual_ips = {
         (tag, version, address)
-        for tag, version, address in floating.single
+        for tag, version, address in router_ips.single
         if (version, address) not in hops_with_mac
     }
     macs = {_address_key(entry): entry.mac for entry in neighbours}
-    macs |= dict.fromkeys(virtual_ips, 0)  # A virtual IP has no fixed MAC address.
+    macs |= dict.fromkeys(virtual_ips, _NO_FIXED_MAC)
     macs |= _outside_hop_macs(topology, name, router, tags)
     routes = (
         *_compile_routes(topology, router, tags, macs),
@@ -194,8 +206,8 @@ def _compile_router(
         networks=networks,
         routes=routes,
         neighbours=tuple(sorted(fixed_neighbours, key=_address_key)),
-        floating=floating.ranges,
-        sources=floating.sources,
+        floating=router_ips.ranges,
+        sources=router_ips.sources,
     )
 
 
@@ -237,8 +249,8 @@ def _compile_network(topology: Topology, name: str, tag: int) -> RoutedNetwork:
         tag,
         Owner(topology.name, Section.NETWORKS.id(name)),
         mac_number(topology.gateway_mac(name)),
-        tuple(sorted((gateway.version, int(gateway)) for gateway in subnets.values())),
-        tuple(sorted((net.version, (int(net.network_address), net.prefixlen)) for net in subnets)),
+        gateways=tuple(sorted((gateway.version, int(gateway)) for gateway in subnets.values())),
+        subnets=tuple(sorted((net.version, (int(net.network_address), net.prefixlen)) for net in subnets)),
     )
 
 
@@ -289,7 +301,7 @@ def _compile_routes(
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
 
-    `macs` holds the MAC address of each next hop, or 0 for a virtual IP, which has no fixed MAC address.
+    `macs` holds the MAC address of each next hop, or _NO_FIXED_MAC for a virtual IP.
     """
     for number, route in enumerate(router.routes, 1):
         network = next_hop_network(topology, router, route)
@@ -299,5 +311,5 @@ def _compile_routes(
         if network is not None and mac is not None:
             gateway = mac_number(topology.gateway_mac(network))
             prefix = int(to.network_address), to.prefixlen
-            floating = 0 if mac else int(via)
-            yield SwitchRoute(number, to.version, prefix, tags[network], gateway, mac, floating)
+            virtual_ip = int(via) if mac == _NO_FIXED_MAC else 0
+            yield SwitchRoute(number, to.version, prefix, tags[network], gateway, mac, floating=virtual_ip)

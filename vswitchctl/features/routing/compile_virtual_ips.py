@@ -20,7 +20,7 @@ from vswitchctl.topology.queries.virtual_ips import intersect_with_subnets
 class RouterVirtualIps:
     """The virtual IPs (VRRP) in one router's networks, and the MAC addresses that may announce them.
 
-    The argument `found` maps each network name to its virtual IP prefixes.
+    The argument `prefixes_by_network` maps each network name to its virtual IP prefixes.
     """
 
     def __init__(
@@ -28,14 +28,16 @@ class RouterVirtualIps:
         topology: Topology,
         router: Router,
         tags: Mapping[str, int],
-        found: Mapping[str, tuple[AnyNetwork, ...]],
+        prefixes_by_network: Mapping[str, tuple[AnyNetwork, ...]],
     ) -> None:
         # The keys remove duplicates, of which the first one wins, and define the order of the results.
         ranges = dict[tuple[int, int, Prefix], FloatingRange]()
         sources = dict[tuple[int, int, Prefix, int], FloatingSource]()
         for network in router.networks:
-            if network in found:
-                for ip_range in _virtual_ip_ranges(topology, network, tags[network], found[network]):
+            if network in prefixes_by_network:
+                for ip_range in _virtual_ip_ranges(
+                    topology, network, tags[network], prefixes_by_network[network]
+                ):
                     ranges.setdefault((ip_range.tag, ip_range.version, ip_range.prefix), ip_range)
                 for source in _virtual_ip_sources(topology, network, tags[network]):
                     sources.setdefault((source.tag, source.version, source.prefix, source.mac), source)

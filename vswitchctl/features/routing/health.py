@@ -48,9 +48,12 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[He
     return judge_next_hops(snapshot, valid, replied, errors)
 
 
+def _is_virtual_ip(probe: NextHopProbe) -> bool:
+    return not probe.end  # Such a probe is not tied to one port.
+
+
 def _can_send(probe: NextHopProbe) -> bool:
-    is_virtual_ip = not probe.end  # Such a probe is not tied to one port.
-    return is_virtual_ip or bool(probe.ofport)
+    return _is_virtual_ip(probe) or bool(probe.ofport)
 
 
 def judge_next_hops(
@@ -112,7 +115,7 @@ def _is_behind_uplink(topology: Topology, probe: NextHopProbe) -> bool:
 
 
 def _remedy(topology: Topology, probe: NextHopProbe, address: str) -> str:
-    if not probe.end:
+    if _is_virtual_ip(probe):
         return (
             f"Find the endpoint that has {address} in its 'allowed' list. Check that the endpoint is "
             "running and that the address is configured on it."
@@ -141,7 +144,7 @@ def _explanations(topology: Topology, probes: Sequence[NextHopProbe], host: str)
     for probe in probes:
         if _is_behind_uplink(topology, probe):
             yield from uplink_causes(topology, host, probe.end)
-        if not probe.end:
+        if _is_virtual_ip(probe):
             for source in probe.sources:
                 node = split_end(Section.INTERFACES.name_of(source.owner.entity)).node
                 yield from host_causes(daemons(topology).get(node) or host)

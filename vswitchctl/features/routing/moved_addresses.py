@@ -76,54 +76,54 @@ def holders(topology: Topology, cache: Items | None = None) -> dict[Address, Hol
     """
     items = cache or Items()
     attached = wires(topology).attached
-    owners: dict[Address, Holder] = {}
+    by_address: dict[Address, Holder] = {}
     for network, members in index_nodes(topology).members.items():
-        owners |= items.get_group(
+        by_address |= items.get_group(
             network, _network_holders, topology.name, members, attached.get(network, {})
         )
     # Leave out what the gateways do not depend on, so that a change of those parts keeps the cached result.
     settings = topology.model_copy(update={"nodes": {}, "links": (), "acls": {}, "groups": {}})
-    return owners | items.get(None, _gateway_holders, settings)
+    return by_address | items.get(None, _gateway_holders, settings)
 
 
 def _network_holders(
-    items: Items, topology: str, members: Sequence[NetworkEndpoint], switches: Mapping[str, str]
+    items: Items, topology_name: str, members: Sequence[NetworkEndpoint], switches: Mapping[str, str]
 ) -> dict[Address, Holder]:
     interfaces = {f"{name}:{key}": node.interfaces[key] for name, key, node in members}
     # All interfaces are in one network, so the mapping of shared ranges has at most one value.
     shared = next(iter(shared_ranges(interfaces.items()).values()), ())
-    owners: dict[Address, Holder] = {}
+    by_address: dict[Address, Holder] = {}
     for end, member in zip(interfaces, members, strict=True):
         if end in switches:
-            owners |= items.get(end, _interface_holders, topology, member, switches[end], shared)
-    return owners
+            by_address |= items.get(end, _interface_holders, topology_name, member, switches[end], shared)
+    return by_address
 
 
 def _interface_holders(
-    topology: str, member: NetworkEndpoint, switch: str, shared: SharedRanges
+    topology_name: str, member: NetworkEndpoint, switch: str, shared: SharedRanges
 ) -> dict[Address, Holder]:
     name, key, node = member
     end = f"{name}:{key}"
     interface = node.interfaces[key]
     # A topology with only this node derives the same MAC address, and keeps the cache key small.
-    mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology, "nodes": {name: node}}).endpoint_mac(end)
+    mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology_name, "nodes": {name: node}}).endpoint_mac(end)
     holder = Holder(mac_number(mac), switch, end, interface.router)
     addresses = exclusive_addresses(end, map(host_range, interface.ip), shared)
     return {Address(interface.network, *address): holder for address in addresses}
 
 
 def _gateway_holders(topology: Topology) -> dict[Address, Holder]:
-    owners: dict[Address, Holder] = {}
+    by_address: dict[Address, Holder] = {}
     for router in topology.routers.values():
         for network in router.networks:
             gateway = Holder(mac_number(topology.gateway_mac(network)), switch="", end="", router=True)
             for ip in routed_subnets(topology.networks[network]).values():
-                owners[Address(network, ip.version, int(ip))] = gateway
+                by_address[Address(network, ip.version, int(ip))] = gateway
     for address, _ in outer_uses(topology):
-        owners[address] = Holder(
+        by_address[address] = Holder(
             mac_number(topology.gateway_mac(address.network)), switch="", end="", router=True, outer=True
         )
-    return owners
+    return by_address
 
 
 def find_moved_addresses(
@@ -137,16 +137,21 @@ def find_moved_addresses(
     """
     networks = {address.network for address in now}
     order = {address: index for index, address in enumerate(before)}
-    last_gone = {}
+    # These addresses may live on in a renamed network. For each IP address, the latest entry wins.
+    vanished_by_ip = {}
     for address, holder in before.items():
-        if address.network not in networks or (not holder.end and address not in now):
-            last_gone[address.version, address.number] = address
+        is_gateway = not holder.end
+        if address.network not in networks or (is_gateway and address not in now):
+            vanished_by_ip[address.version, address.number] = address
     for address, holder in now.items():
-        gone = last_gone.get((address.version, address.number))
+        former = before.get(address)
+        vanished = vanished_by_ip.get((address.version, address.number))
         # The address's latest holder may have been in this network when it had another name.
-        predecessor = gone if gone and order[gone] > order.get(address, -1) else address
-        former = before.get(predecessor, holder)
-        if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
+        if vanished is not None and (former is None or order[vanished] > order[address]):
+            former = before[vanished]
+        if former is None or former is holder:
+            continue
+        if (former.mac, former.switch) != (holder.mac, holder.switch):
             yield address
 
 
@@ -182,7 +187,8 @@ class AnnouncementPorts:
             towards_holder = (
                 holder.end if holder.switch == bridge else paths.next_hop.get((bridge, holder.switch))
             )
-            if holder.switch and towards_holder is None:
+            is_gateway = not holder.switch  # A gateway exists on every bridge, so it needs no path.
+            if not is_gateway and towards_holder is None:
                 continue
             receivers = [end for end, switch in paths.attached.items() if switch == bridge]
             if holder.outer:
@@ -190,6 +196,7 @@ class AnnouncementPorts:
                 lans = self._wires.lans.get(network)
                 if lans and lans.keys().isdisjoint(receivers):
                     continue
+                # An uplink may have a second port, which connects the host itself to the bridge.
                 receivers += [HOST_END.format(end) for end in receivers]
             receivers += [
                 neighbour.switch

@@ -46,7 +46,7 @@ def check_uplinks(subject: Subject) -> Iterator[Issue]:
 
 
 def _check_routes_and_forwards(subject: Subject) -> Iterator[Issue]:
-    """Check the routes and the port forwards that use other devices of the host than its default route."""
+    """Check the routes with `through_host` and the port forwards with `host_address`."""
     topology = subject.topology
     transit_networks = {node.network for node in exit_uplinks(topology).values()}
     for name, router in topology.routers.items():
@@ -94,7 +94,8 @@ def _check_transit_network(subject: Subject, uplink: str, node: Uplink) -> Itera
         if placed.interface.network == name:
             yield Issue((*placed.path, "network"), message, "choose one of the router's networks")
     for other, spec in subject.topology.nodes.items():
-        if other != uplink and name in (getattr(spec, "network", None), *getattr(spec, "trunk", ())):
+        uses_network = name == getattr(spec, "network", None) or name in getattr(spec, "trunk", ())
+        if other != uplink and uses_network:
             yield Issue(("nodes", other), message, "connect the hosts with an overlay or with links instead")
 
 
@@ -107,12 +108,11 @@ def _check_router(subject: Subject, name: str, router: Router) -> Iterator[Issue
     ipv4_routes = routes_to_outside(topology, router, 4)
     ipv6_routes = routes_to_outside(topology, router, 6)
     routes = [*ipv4_routes, *ipv6_routes]
-    if (
-        len({route.via for route in ipv4_routes}) != 1
-        or len({route.via for route in ipv6_routes}) > 1
-        or len({route.mac for route in routes}) > 1
-        or not all(is_routed(network, route.via) for route in routes)
-    ):
+    ipv4_hops = {route.via for route in ipv4_routes}
+    ipv6_hops = {route.via for route in ipv6_routes}
+    macs = {route.mac for route in routes}
+    has_one_next_hop = len(ipv4_hops) == 1 and len(ipv6_hops) <= 1 and len(macs) <= 1
+    if not has_one_next_hop or not all(is_routed(network, route.via) for route in routes):
         message = "the routes to the host must have one next hop in the transit subnet for each IP version"
         yield Issue(("routers", name, "routes"), message, SHORT_FORM)
 
@@ -138,17 +138,20 @@ def _check_paths(subject: Subject, host_exit: Exit) -> Iterator[Issue]:
     """Check that every bridge of the router's endpoints, and of VMs that join, has a path to the exit."""
     network = subject.topology.routers[host_exit.router].outside or ""
     exit_bridge = subject.wires.attached.get(network, {}).get(host_exit.uplink)
-    part = subject.partitions.part_of(network)
-    entries = subject.wires.entries[host_exit.router]
-    bridges = sorted(name for name in entries if type(subject.topology.nodes[name]) is Bridge)
+    component_of = subject.partitions.part_of(network)
+    entry_bridges = subject.wires.entries[host_exit.router]
+    bridges = sorted(name for name in entry_bridges if type(subject.topology.nodes[name]) is Bridge)
     bridges += subject.joining_entries(host_exit.router)
-    cut_off = next((name for name in bridges if exit_bridge and part(name) != part(exit_bridge)), None)
+    if not exit_bridge:
+        return
+    cut_off = next((name for name in bridges if component_of(name) != component_of(exit_bridge)), None)
     if cut_off is not None:
+        # A bridge that only joining VMs would use gets just a warning.
         yield Issue(
             ("routers", host_exit.router, "outside"),
             f"bridge '{cut_off}' has no path to bridge '{exit_bridge}', which leads to the host",
             "connect the bridges with an overlay or a link, because a VLAN trunk does not carry this path",
-            "error" if cut_off in entries else "warning",
+            "error" if cut_off in entry_bridges else "warning",
         )
 
 
@@ -187,7 +190,7 @@ def _check_shared_ports(subject: Subject, first: Exit, second: Exit) -> Iterator
     """Check that two routers behind one host forward different ports of the host's address."""
     path: Path = ("routers", second.router)
     routers = subject.topology.routers
-    taken = [
+    forwards_on_host_address = [
         earlier
         for earlier in routers[first.router].forwards
         if (earlier.protocol, earlier.port) in first.ports
@@ -197,7 +200,7 @@ def _check_shared_ports(subject: Subject, first: Exit, second: Exit) -> Iterator
             continue  # The port forward does not use the host's address.
         if any(
             earlier.protocol == forward.protocol and _ports_overlap(earlier.ports, forward.ports)
-            for earlier in taken
+            for earlier in forwards_on_host_address
         ):
             message = f"router '{first.router}' already forwards port {forward.port} of the host's address"
             yield Issue((*path, "forwards", number, "port"), message, "choose another port")

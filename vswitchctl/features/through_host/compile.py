@@ -30,27 +30,33 @@ def _topology_name(layout: Topology) -> str:
 
 
 def _add_veth_pairs(builder: WiringBuilder, exits: Sequence[Exit]) -> None:
-    ports = {end: key for (_, end), key in builder.ports.items()} if exits else {}
-    for found in exits:
-        if found.uplink not in ports:
+    if not exits:
+        return
+    port_by_end = {end: key for (_bridge, end), key in builder.ports.items()}
+    for host_exit in exits:
+        if host_exit.uplink not in port_by_end:
             continue
-        owner = builder.ovs.ports[ports[found.uplink]].owner
-        mtu = builder.topology.networks[builder.topology.routers[found.router].outside or ""].mtu
+        owner = builder.ovs.ports[port_by_end[host_exit.uplink]].owner
+        transit_network = builder.topology.routers[host_exit.router].outside or ""
+        mtu = builder.topology.networks[transit_network].mtu
         host_end = VethEnd(
             ROOT,
-            found.device,
+            host_exit.device,
             mtu,
-            mac=found.mac,
-            addresses=found.host_addresses,
+            mac=host_exit.mac,
+            addresses=host_exit.host_addresses,
             tx_checksum=builder.tx_checksum,
             is_exit=True,
         )
-        first, second = sorted((host_end, VethEnd(ROOT, found.switch_device, mtu)), key=lambda end: end.name)
+        first, second = sorted(
+            (host_end, VethEnd(ROOT, host_exit.switch_device, mtu)), key=lambda end: end.name
+        )
         builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
 
 
-def _masked(protocol: str, ports: str) -> list[tuple[int, int, int]]:
-    return [(PROTOCOL_NUMBERS[protocol], *masked) for masked in port_masks([ports])]
+def _port_matches(protocol: str, ports: str) -> list[tuple[int, int, int]]:
+    """Return the (IP protocol, port, mask) matches that cover a port or a range of ports."""
+    return [(PROTOCOL_NUMBERS[protocol], port, mask) for port, mask in port_masks([ports])]
 
 
 @step(_exits, _topology_name, HOST_GUARD, ZONES, port_numbers, compare=True)
@@ -60,17 +66,31 @@ def _guarded_exits(
     """Return the exits of each bridge."""
     if not exits:
         return {}
-    by_uplink = {found.uplink: found for found in exits}
-    ports = tuple(sorted({masked for port in guard.ports for masked in _masked(*port)}))
-    named = tuple((*masked, address) for port, address in guard.named_ports for masked in _masked(*port))
+    by_uplink = {host_exit.uplink: host_exit for host_exit in exits}
+    matches = set[tuple[int, int, int]]()
+    for protocol, port_range in guard.ports:
+        matches.update(_port_matches(protocol, port_range))
+    ports = tuple(sorted(matches))
+    named_ports = tuple(
+        (*match, address)
+        for (protocol, port_range), address in guard.named_ports
+        for match in _port_matches(protocol, port_range)
+    )
     by_bridge = defaultdict[str, tuple[GuardedExit, ...]](tuple)
     for (bridge, end), ofport in numbers.items():
-        found = by_uplink.get(end)
-        if found is not None:
-            router = Section.ROUTERS.id(found.router)
-            sources = (*(prefix for prefix in found.public if prefix.version == 6), *found.unique_local)
-            owner = Owner(topology, router)
-            guarded = GuardedExit(owner, ofport, zones[router], guard, sources, ports, named)
+        host_exit = by_uplink.get(end)
+        if host_exit is not None:
+            router = Section.ROUTERS.id(host_exit.router)
+            public_ipv6 = [prefix for prefix in host_exit.public if prefix.version == 6]
+            guarded = GuardedExit(
+                owner=Owner(topology, router),
+                ofport=ofport,
+                zone=zones[router],
+                guard=guard,
+                sources=(*public_ipv6, *host_exit.unique_local),
+                ports=ports,
+                named_ports=named_ports,
+            )
             by_bridge[bridge] += (guarded,)
     return dict(by_bridge)
 

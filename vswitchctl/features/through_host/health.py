@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import socket
 import time
 from collections.abc import Iterator, Mapping
@@ -51,43 +50,47 @@ class ExitObserver:
             is_ready = outcome is not None and outcome.verified and outcome.generation == stored.generation
             if not is_ready or not table_exists():
                 continue
-            for found in exits_on(stored, snapshot.host):
-                entity = Section.ROUTERS.id(found.router)
-                view = self._judge(found, stored.topology.routers[found.router].outside or "", snapshot.host)
+            for host_exit in exits_on(stored, snapshot.host):
+                entity = Section.ROUTERS.id(host_exit.router)
+                view = self._judge(
+                    host_exit, stored.topology.routers[host_exit.router].outside or "", snapshot.host
+                )
                 update = {"topology": stored.topology.name, "entity": entity, "source": stored.source(entity)}
                 yield view.model_copy(update=update)
 
-    def _judge(self, found: Exit, network: str, host: str) -> HealthView:
-        view = partial(HealthView, kind="exit", name=found.device)
-        fault = partial(view, cause=f"exit:{host}:{found.device}")
+    def _judge(self, host_exit: Exit, network: str, host: str) -> HealthView:
+        view = partial(HealthView, kind="exit", name=host_exit.device)
+        fault = partial(view, cause=f"exit:{host}:{host_exit.device}")
         with RouteLookup() as lookup:
-            misrouted = _find_misrouted(lookup, found)
+            misrouted = _find_misrouted(lookup, host_exit)
             routed = [
                 transit
-                for transit in found.transits
-                if transit.router not in misrouted and _has_default_route(lookup, found, transit)
+                for transit in host_exit.transits
+                if transit.router not in misrouted and _has_default_route(lookup, host_exit, transit)
             ]
-        dropped, counters = _probe(found, routed)
-        drops_inbound = self._drops_inbound(found.device, counters)
-        lost = [transit for transit in found.transits if transit in dropped or transit not in routed]
+        dropped, counters = _probe(host_exit, routed)
+        drops_inbound = self._drops_inbound(host_exit.device, counters)
+        # Each transit stands for one IP version. It is lost if the firewall drops it or it has no route.
+        lost = [transit for transit in host_exit.transits if transit in dropped or transit not in routed]
         blocks = tuple(Blockage(network=network, next_hop=str(transit.host)) for transit in lost)
-        health = Health.DOWN if found.transits[0] in lost else Health.DEGRADED
+        is_ipv4_lost = host_exit.transits[0] in lost
+        health = Health.DOWN if is_ipv4_lost else Health.DEGRADED
         if dropped or drops_inbound:
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
-            versions: list[int] = [transit.subnet.version for transit in found.transits]
+            versions: list[int] = [transit.subnet.version for transit in host_exit.transits]
             return fault(
                 health=health,
-                reason=f"the firewall of host {host}{names} drops {traffic} router {found.router}",
-                remedy=exit_remedy(firewalls, found.device, versions).describe(f"Run on host {host}"),
+                reason=f"the firewall of host {host}{names} drops {traffic} router {host_exit.router}",
+                remedy=exit_remedy(firewalls, host_exit.device, versions).describe(f"Run on host {host}"),
                 blocks=blocks,
             )
         if misrouted:
             return fault(
                 health=health,
                 reason=(
-                    f"router {found.router} does not reach the outside, because on host {host}, "
+                    f"router {host_exit.router} does not reach the outside, because on host {host}, "
                     f"{next(iter(misrouted.values()))}"
                 ),
                 remedy=(
@@ -96,87 +99,97 @@ class ExitObserver:
                 ),
                 blocks=blocks,
             )
-        # Unique local addresses are also useful on a host without IPv6.
-        if found.transits[0] in lost or (lost and any(prefix.version == 6 for prefix in found.public)):
+        # Unique local addresses are also useful on a host without IPv6, so only a public prefix needs it.
+        if is_ipv4_lost or (lost and _has_public_ipv6(host_exit)):
             return fault(
                 health=health,
                 reason=(
-                    f"router {found.router} does not reach the outside, because host {host} has no "
+                    f"router {host_exit.router} does not reach the outside, because host {host} has no "
                     f"{_versions(lost)} default route"
                 ),
                 remedy=f"Check the network connection of host {host}.",
                 blocks=blocks,
             )
-        closed = next(describe_closed_forwards(found), "")
+        closed = next(describe_closed_forwards(host_exit), "")
         if closed:
             return fault(
                 health=Health.DEGRADED,
-                reason=f"router {found.router} on host {host} cannot open a port forward: {closed}",
+                reason=f"router {host_exit.router} on host {host} cannot open a port forward: {closed}",
                 remedy=f"Check the addresses of host {host}, or correct the forward's 'host_address'.",
             )
         return view(health=Health.OK)
 
     def _drops_inbound(self, device: str, counters: Mapping[str, int]) -> bool:
+        """Record the counters, and return whether the firewall has recently dropped a new connection."""
         arrived_counter, passed_counter = inbound_counters(device)
         arrived = counters.get(arrived_counter, 0)
         passed = counters.get(passed_counter, 0)
         arrived_before, passed_before = self._inbound.get(device, (0, 0))
         self._inbound[device] = arrived, passed
-        if passed != passed_before or arrived < arrived_before:
+        has_restarted = arrived < arrived_before
+        dropped = arrived - passed
+        dropped_before = arrived_before - passed_before
+        if passed != passed_before or has_restarted:
             self._dropped_at.pop(device, None)
-        elif arrived - passed > arrived_before - passed_before:
+        elif dropped > dropped_before:
             self._dropped_at[device] = time.monotonic()
-        return time.monotonic() - self._dropped_at.get(device, -math.inf) < REMEMBERED_SECONDS
+        dropped_at = self._dropped_at.get(device)
+        return dropped_at is not None and time.monotonic() - dropped_at < REMEMBERED_SECONDS
+
+
+def _has_public_ipv6(host_exit: Exit) -> bool:
+    return any(prefix.version == 6 for prefix in host_exit.public)
 
 
 def _versions(transits: list[Transit]) -> str:
     return " and ".join(f"IPv{transit.subnet.version}" for transit in transits)
 
 
-def _has_default_route(lookup: RouteLookup, found: Exit, transit: Transit) -> bool:
+def _has_default_route(lookup: RouteLookup, host_exit: Exit, transit: Transit) -> bool:
     internet = ip_address(INTERNET[transit.subnet.version])
-    return bool(lookup.way(internet, Sender(transit.router, found.device)).devices)
+    return bool(lookup.way(internet, Sender(transit.router, host_exit.device)).devices)
 
 
-def _find_misrouted(lookup: RouteLookup, found: Exit) -> dict[Address, str]:
+def _find_misrouted(lookup: RouteLookup, host_exit: Exit) -> dict[Address, str]:
     """Return the sources of a router that the host's routing rules cut off, each with the reason."""
     misrouted = {}
     for version, internet in INTERNET.items():
-        # Unique local addresses are also useful behind a VPN that blocks IPv6.
-        is_expected = version == 4 or any(prefix.version == 6 for prefix in found.public)
-        if not is_expected and not lookup.way(ip_address(internet)).devices:
+        # Unique local addresses are also useful behind a VPN that blocks IPv6, so that is no fault.
+        needs_route = version == 4 or _has_public_ipv6(host_exit)
+        if not needs_route and not lookup.way(ip_address(internet)).devices:
             continue
-        for source in list_sources(found, version):
-            reason = describe_misrouting(lookup, found, source, ip_address(internet))
+        for source in list_sources(host_exit, version):
+            reason = describe_misrouting(lookup, host_exit, source, ip_address(internet))
             if reason:
                 misrouted[source] = reason
     return misrouted
 
 
-def _build_probe(found: Exit, transit: Transit) -> bytes:
+def _build_probe(host_exit: Exit, transit: Transit) -> bytes:
     router = Station(SOURCE_MAC, transit.router.packed)
-    target = Station(mac_bytes(found.mac), ip_address(INTERNET[transit.subnet.version]).packed)
+    target = Station(mac_bytes(host_exit.mac), ip_address(INTERNET[transit.subnet.version]).packed)
     return tcp_segment(router, target, PROBE_PORTS, seq=1, ack=0, flags=SYN, window=1024)
 
 
-def _probe(found: Exit, transits: list[Transit]) -> tuple[list[Transit], dict[str, int]]:
-    """Return the IP versions whose probes the host drops, and the counters of the table.
+def _probe(host_exit: Exit, transits: list[Transit]) -> tuple[list[Transit], dict[str, int]]:
+    """Return the transits whose probes the host drops, and the counters of the table.
 
     The table counts and drops the probes behind the firewall, so they never leave the host.
     """
     before = read_counters()
+    pending = transits  # No probe of these has passed the firewall yet.
     after = before
     deadline = time.monotonic() + PROBE_TIMEOUT
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sender:
-        sender.bind((found.switch_device, 0))
-        while transits and time.monotonic() < deadline:
-            for transit in transits:
-                sender.send(_build_probe(found, transit))
+        sender.bind((host_exit.switch_device, 0))
+        while pending and time.monotonic() < deadline:
+            for transit in pending:
+                sender.send(_build_probe(host_exit, transit))
             after = read_counters()
-            names = {transit: probe_counter(found.device, transit.subnet.version) for transit in transits}
-            transits = [transit for transit, name in names.items() if after.get(name) == before.get(name)]
-            time.sleep(PROBE_TIMEOUT / 4 if transits else 0)
-    return transits, after
+            names = {transit: probe_counter(host_exit.device, transit.subnet.version) for transit in pending}
+            pending = [transit for transit, name in names.items() if after.get(name) == before.get(name)]
+            time.sleep(PROBE_TIMEOUT / 4 if pending else 0)
+    return pending, after
 
 
 HOOKS = HealthHooks(

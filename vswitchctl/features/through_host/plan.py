@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from ipaddress import IPv4Interface, IPv6Interface, ip_interface
+from ipaddress import IPv4Address, IPv4Interface, IPv6Interface, ip_interface
 
 from vswitchctl.distribution import NFTABLES, install_remedy
 from vswitchctl.drivers.forwarding.exit_routes import (
@@ -26,68 +26,74 @@ from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 
 def refuse_on_host(check: HostCheck) -> None:
     """Raise Conflict for what a change adds. A conflict that is already stored blocks no other change."""
-    stored = find_exits(check.stored) if check.stored else ()
-    for found in find_exits(check.whole_topology):
-        if found.uplink not in check.topology.nodes:
+    stored_exits = find_exits(check.stored) if check.stored else ()
+    for host_exit in find_exits(check.whole_topology):
+        if host_exit.uplink not in check.topology.nodes:
             continue
-        known = [former for former in stored if former.host == found.host]
+        former_exits = [former for former in stored_exits if former.host == host_exit.host]
         # Reading the host also keeps the result of this check out of the planner's cache.
         next_hops = {route.next_hop for route in check.read_host_network().routes}
-        entity = Section.ROUTERS.id(found.router)
+        entity = Section.ROUTERS.id(host_exit.router)
         if not has_nft():
             raise Conflict(f"{entity}: 'through_host' needs the program nft", install_remedy(NFTABLES))
-        _refuse_used_ports(check, found, known)
-        prefixes = {*found.public, *found.private}
-        for former in known:
+        _refuse_used_ports(check, host_exit, former_exits)
+        prefixes = {*host_exit.public, *host_exit.private}
+        for former in former_exits:
             prefixes.difference_update(former.public, former.private)
         for prefix in sorted(prefixes, key=str):
-            _refuse_used_prefix(check, found, prefix)
+            _refuse_used_prefix(check, host_exit, prefix)
             taken = sorted(str(hop) for hop in next_hops if hop is not None and hop in prefix)
             if taken:
                 raise Conflict(
                     f"{entity}: the host cannot route {prefix} to the router, because {taken[0]} is a next "
                     "hop of the host",
-                    _remedy(found, prefix),
+                    _remedy(host_exit, prefix),
                 )
 
 
-def _find_way(found: Exit, version: int) -> WayOut:
+def _find_way(host_exit: Exit, version: int) -> WayOut:
     with RouteLookup() as lookup:
-        return find_default_way(lookup, found, version)
+        return find_default_way(lookup, host_exit, version)
 
 
-def _list_forwards(found: Exit) -> set[tuple[tuple[str, str], object]]:
-    named = dict(found.port_addresses)
-    return {(port, named.get(port)) for port in found.ports}
+def _list_forwards(host_exit: Exit) -> set[tuple[tuple[str, str], IPv4Address | None]]:
+    """Return the (protocol, ports) of each forward, paired with its `host_address` or None."""
+    address_by_port = dict(host_exit.port_addresses)
+    return {(port, address_by_port.get(port)) for port in host_exit.ports}
 
 
-def _refuse_used_ports(check: HostCheck, found: Exit, known: Sequence[Exit]) -> None:
-    new = _list_forwards(found).difference(*map(_list_forwards, known))
-    added = found._replace(ports=tuple(port for port, _ in new))
-    if not added.ports:
+def _refuse_used_ports(check: HostCheck, host_exit: Exit, former_exits: Sequence[Exit]) -> None:
+    new_forwards = _list_forwards(host_exit)
+    for former in former_exits:
+        new_forwards -= _list_forwards(former)
+    exit_with_new_ports = host_exit._replace(ports=tuple(port for port, _address in new_forwards))
+    if not exit_with_new_ports.ports:
         return
-    used = {(listener.protocol, listener.port) for listener in find_exit_ways(added).find_listeners()}
+    used = {
+        (listener.protocol, listener.port)
+        for listener in find_exit_ways(exit_with_new_ports).find_listeners()
+    }
     used.update(("udp", end.port) for end in tunnel_ends(check.whole_topology))
     for protocol, port in sorted(used):
-        if added.forwards(protocol, port):
+        if exit_with_new_ports.forwards(protocol, port):
             raise Conflict(
-                f"{Section.ROUTERS.id(found.router)}: cannot forward {protocol} port {port}, because the "
+                f"{Section.ROUTERS.id(host_exit.router)}: cannot forward {protocol} port {port}, because the "
                 "host itself listens on it",
                 "forward another port, as in '{port: 2222, to: \"web/web1:22\"}'",
             )
 
 
-def _refuse_used_prefix(check: HostCheck, found: Exit, prefix: AnyNetwork) -> None:
+def _refuse_used_prefix(check: HostCheck, host_exit: Exit, prefix: AnyNetwork) -> None:
     """Raise Conflict if the host has a subnet that the route to `prefix` would compete with."""
     for name, device in sorted(check.facts.devices.items()):
         for address in sorted(map(ip_interface, device.addresses), key=str):
             if address.version != prefix.version or not address.network.overlaps(prefix):
                 continue
-            if _is_transit(found, prefix) or not _can_share(address, prefix):
+            if _is_transit(host_exit, prefix) or not _can_share(address, prefix):
                 raise Conflict(
-                    f"{Section.ROUTERS.id(found.router)}: the host cannot route {prefix} to the router, "
+                    f"{Section.ROUTERS.id(host_exit.router)}: the host cannot route {prefix} to the router, "
                     f"because its device '{name}' has the address {address}",
-                    _remedy(found, prefix),
+                    _remedy(host_exit, prefix),
                 )
 
 
@@ -105,12 +111,12 @@ def _can_share(address: IPv4Interface | IPv6Interface, prefix: AnyNetwork) -> bo
     return subnet.prefixlen < prefix.prefixlen and not any(ip in prefix for ip in (address.ip, *reserved))
 
 
-def _is_transit(found: Exit, prefix: AnyNetwork) -> bool:
-    return any(prefix == transit.subnet for transit in found.transits)
+def _is_transit(host_exit: Exit, prefix: AnyNetwork) -> bool:
+    return any(prefix == transit.subnet for transit in host_exit.transits)
 
 
-def _remedy(found: Exit, prefix: AnyNetwork) -> str:
-    if _is_transit(found, prefix):
+def _remedy(host_exit: Exit, prefix: AnyNetwork) -> str:
+    if _is_transit(host_exit, prefix):
         return "choose another subnet with the router's key 'transit'"
     if prefix.version == 6:
         return "use a smaller subnet, such as a /80, that contains neither the host's address nor its gateway"
@@ -120,26 +126,31 @@ def _remedy(found: Exit, prefix: AnyNetwork) -> str:
 def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
     if stored is None:
         return
-    former = {found.router: found.host or stored.home for found in find_exits(stored.topology)}
-    for found in find_exits(topology):
-        if found.host and former.get(found.router, found.host) != found.host:
+    former_hosts = {
+        host_exit.router: host_exit.host or stored.home for host_exit in find_exits(stored.topology)
+    }
+    for host_exit in find_exits(topology):
+        former_host = former_hosts.get(host_exit.router)
+        if host_exit.host and former_host is not None and former_host != host_exit.host:
             yield WarningView(
                 code="exit-moves",
-                entity=Section.ROUTERS.id(found.router),
-                message=f"the exit moves from host '{former[found.router]}' to host '{found.host}'. Open "
+                entity=Section.ROUTERS.id(host_exit.router),
+                message=f"the exit moves from host '{former_host}' to host '{host_exit.host}'. Open "
                 "connections to the outside end, and the port forwards move to the address of "
                 "the new host",
             )
 
 
 def warn_about_opened_networks(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
-    former = {found.router: found.opened for found in find_exits(stored.topology)} if stored else {}
-    for found in find_exits(topology):
-        added = [str(prefix) for prefix in found.opened if prefix not in former.get(found.router, ())]
+    former = (
+        {host_exit.router: host_exit.opened for host_exit in find_exits(stored.topology)} if stored else {}
+    )
+    for host_exit in find_exits(topology):
+        added = [str(prefix) for prefix in host_exit.opened if prefix not in former.get(host_exit.router, ())]
         if added:
             yield WarningView(
                 code="host-network-opens",
-                entity=Section.ROUTERS.id(found.router),
+                entity=Section.ROUTERS.id(host_exit.router),
                 message=f"the endpoints of this router can then reach {', '.join(added)} through any device "
                 "of the host, and appear there with the host's address",
             )
@@ -151,25 +162,25 @@ def _warn_about_change(topology: Topology, stored: Stored | None) -> Iterator[Wa
 
 
 def warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
-    for found in exits_on(plan.stored, plan.host):
-        for message in describe_closed_forwards(found):
-            entity = Section.ROUTERS.id(found.router)
+    for host_exit in exits_on(plan.stored, plan.host):
+        for message in describe_closed_forwards(host_exit):
+            entity = Section.ROUTERS.id(host_exit.router)
             yield WarningView(code="host-address-missing", entity=entity, message=message)
-        for version in (transit.subnet.version for transit in found.transits):
-            way = _find_way(found, version)
+        for version in (transit.subnet.version for transit in host_exit.transits):
+            way = _find_way(host_exit, version)
             if not way.devices:
                 yield WarningView(
                     code="no-default-route",
-                    entity=Section.ROUTERS.id(found.router),
+                    entity=Section.ROUTERS.id(host_exit.router),
                     message=f"the host has no IPv{version} default route, so the router does not reach "
                     f"the outside over IPv{version}",
                 )
             elif version == 4:
-                yield from _describe_hidden_lans(plan.stored.topology, found, way)
+                yield from _describe_hidden_lans(plan.stored.topology, host_exit, way)
 
 
-def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Iterator[WarningView]:
-    for name in topology.routers[found.router].networks:
+def _describe_hidden_lans(topology: Topology, host_exit: Exit, way: WayOut) -> Iterator[WarningView]:
+    for name in topology.routers[host_exit.router].networks:
         for subnet in routed_subnets(topology.networks[name]):
             hidden = sorted(str(address) for address in way.addresses if address in subnet)
             if hidden:
@@ -177,7 +188,7 @@ def _describe_hidden_lans(topology: Topology, found: Exit, way: WayOut) -> Itera
                     code="host-lan-hidden",
                     entity=Section.NETWORKS.id(name),
                     message=f"the subnet {subnet} contains the host's address {hidden[0]}, so the "
-                    f"endpoints of router '{found.router}' cannot reach the host's LAN",
+                    f"endpoints of router '{host_exit.router}' cannot reach the host's LAN",
                 )
 
 

@@ -62,10 +62,11 @@ class Rules:
     def text(self) -> str:
         """Return the contents of the table."""
         counters: list[str] = []
-        for found in self.exits:
-            counters += inbound_counters(found.device)
-            counters += [probe_counter(found.device, version) for version in INTERNET]
+        for host_exit in self.exits:
+            counters += inbound_counters(host_exit.device)
+            counters += [probe_counter(host_exit.device, version) for version in INTERNET]
         outer = join_ways(self.ways, 4).devices
+        # Each chain has a type with a hook, and rules. Without a type, a chain is reached only by jumps.
         chains = {
             "unless_stale": ("", self._unless_stale()),
             "input": ("filter hook input priority filter - 10", self._input()),
@@ -86,10 +87,10 @@ class Rules:
         }
         lines = [f"counter {name} {{}}" for name in counters]
         lines.append("set bridges { type ifname . ifname; flags dynamic; }")
-        for name, (hook, rules) in chains.items():
+        for name, (chain_type, rules) in chains.items():
             lines.append(f"chain {name} {{")
-            if hook:
-                lines.append(f"type {hook};")
+            if chain_type:
+                lines.append(f"type {chain_type};")
             lines += rules
             lines.append("}")
         return "\n".join(lines)
@@ -122,10 +123,11 @@ class Rules:
             yield f"{side} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
         for side in (FROM_ROUTER, TO_ROUTER):
             yield f"{side} ct direction reply accept"
-        private = [prefix for found in self.exits for prefix in found.private]
+        private = [prefix for host_exit in self.exits for prefix in host_exit.private]
         yield from _by_family("daddr", private, f"{TO_ROUTER} ct status & dnat == 0 drop")
-        for found in self.exits:
-            yield _count_inbound(found, inbound_counters(found.device)[0])
+        for host_exit in self.exits:
+            arrived_counter, _ = inbound_counters(host_exit.device)
+            yield _count_inbound(host_exit, arrived_counter)
         yield f"{FROM_ROUTER} {TO_ROUTER} accept"
         for device, ways in self.ways.items():
             for version, way in ways.default.items():
@@ -133,9 +135,9 @@ class Rules:
                 outer = [_quoted(name) for name in way.devices]
                 yield from _rule(f'{only} iifname "{device}" oifname', outer, "accept")
                 yield from _rule(f'{only} oifname "{device}" iifname', outer, "accept")
-        for found in self.exits:
+        for host_exit in self.exits:
             yield from _by_family(
-                "daddr", found.opened, f'iifname "{found.device}" ct state != invalid accept'
+                "daddr", host_exit.opened, f'iifname "{host_exit.device}" ct state != invalid accept'
             )
         yield f"{TO_ROUTER} ct status dnat accept"
         yield f"{FROM_ROUTER} drop"
@@ -145,29 +147,31 @@ class Rules:
         yield 'meta iifkind "bridge" add @bridges { iifname . iifname }'
         yield "iifname . oifname @bridges accept"
         yield "ct state established,related accept"
+        # Drop the rest where forwarding is on only for the routers, unless the table is a stale copy.
         for action in ("ct state new jump unless_stale", "drop"):
             yield from _rule("meta nfproto ipv4 iifname", map(_quoted, self.restricted), action)
             if self.restricts_ipv6:
                 yield f"meta nfproto ipv6 {action}"
 
     def _passed(self) -> Iterator[str]:
-        for found in self.exits:
-            yield _count_inbound(found, inbound_counters(found.device)[1])
+        for host_exit in self.exits:
+            _, passed_counter = inbound_counters(host_exit.device)
+            yield _count_inbound(host_exit, passed_counter)
             for version, address in INTERNET.items():
-                match = f'iifname "{found.device}" {_FAMILIES[version]} daddr {address}'
-                yield f'{match} counter name "{probe_counter(found.device, version)}" drop'
+                match = f'iifname "{host_exit.device}" {_FAMILIES[version]} daddr {address}'
+                yield f'{match} counter name "{probe_counter(host_exit.device, version)}" drop'
 
     def _ports(self, *, is_named: bool) -> Iterator[str]:
-        """Yield the port forwards that name their address and work on any device, or all others."""
+        """Yield the rules of the forwards with a `host_address` if `is_named`, or else of those without."""
         for listener in sorted(self.kept):
             yield f"{listener.protocol} dport {listener.port} return"
-        for found in self.exits:
+        for host_exit in self.exits:
             groups = defaultdict[tuple[str, frozenset[Address]], list[str]](list)
-            for forward in self.ways[found.device].forwards:
+            for forward in self.ways[host_exit.device].forwards:
                 if forward.is_named == is_named:
                     groups[forward.protocol, forward.addresses].append(forward.ports)
             for (protocol, addresses), ports in groups.items():
-                for action in ("jump unless_stale", f"dnat ip to {found.transits[0].router}"):
+                for action in ("jump unless_stale", f"dnat ip to {_router_ipv4(host_exit)}"):
                     rest = f"{protocol} dport {_set(ports)} {action}"
                     yield from _rule("ip daddr", map(str, addresses), rest)
 
@@ -176,16 +180,16 @@ class Rules:
         yield f"{FROM_ROUTER} {TO_ROUTER} ct status dnat masquerade"
         yield from _by_family("saddr", self._masqueraded(), f"{FROM_ROUTER} masquerade")
         # The further networks have no route back to a floating IP or a routed prefix.
-        for found in self.exits:
-            for version, way in self.ways[found.device].default.items():
-                opened = [prefix for prefix in found.opened if prefix.version == version]
-                elsewhere = "".join(f"oifname != {_quoted(device)} " for device in sorted(way.devices))
-                action = f'iifname "{found.device}" oifgroup != {EXIT} {elsewhere}masquerade'
+        for host_exit in self.exits:
+            for version, way in self.ways[host_exit.device].default.items():
+                opened = [prefix for prefix in host_exit.opened if prefix.version == version]
+                not_default_way = "".join(f"oifname != {_quoted(device)} " for device in sorted(way.devices))
+                action = f'iifname "{host_exit.device}" oifgroup != {EXIT} {not_default_way}masquerade'
                 yield from _by_family("daddr", opened, action)
 
     def _masqueraded(self) -> list[AnyNetwork]:
-        routers = [ip_network(transit.router) for found in self.exits for transit in found.transits]
-        return [*routers, *(prefix for found in self.exits for prefix in found.unique_local)]
+        routers = [ip_network(transit.router) for host_exit in self.exits for transit in host_exit.transits]
+        return [*routers, *(prefix for host_exit in self.exits for prefix in host_exit.unique_local)]
 
     def is_outdated(self, retired: Collection[Address], original: Direction, reply: Direction) -> bool:
         """Check whether these rules would translate a connection of the host differently.
@@ -195,20 +199,27 @@ class Rules:
         routers = list(self._routers_of_port(original))
         if routers:
             return any(reply.source != router for router in routers)
-        has_wrong_source = reply.destination == original.source or reply.destination in retired
+        translated_source = reply.destination  # Replies go to the address with which the packets left.
+        is_untranslated = translated_source == original.source
+        has_wrong_source = is_untranslated or translated_source in retired
         return has_wrong_source and any(original.source in prefix for prefix in self._masqueraded())
 
     def _routers_of_port(self, packet: Direction) -> Iterator[object]:
         protocol = PROTOCOL_NAMES.get(packet.protocol, "")
         if any((listener.protocol, listener.port) == (protocol, packet.port) for listener in self.kept):
             return
-        for found in self.exits:
-            if self.ways[found.device].is_forwarded(packet.destination, protocol, packet.port):
-                yield found.transits[0].router
+        for host_exit in self.exits:
+            if self.ways[host_exit.device].is_forwarded(packet.destination, protocol, packet.port):
+                yield _router_ipv4(host_exit)
 
 
-def _count_inbound(found: Exit, counter: str) -> str:
-    return f'oifname "{found.device}" iifgroup != {EXIT} ct state new counter name "{counter}"'
+def _router_ipv4(host_exit: Exit) -> Address:
+    """Return the address of the router in its IPv4 transit subnet."""
+    return host_exit.transits[0].router
+
+
+def _count_inbound(host_exit: Exit, counter: str) -> str:
+    return f'oifname "{host_exit.device}" iifgroup != {EXIT} ct state new counter name "{counter}"'
 
 
 def _by_family(field: str, prefixes: Sequence[AnyNetwork], rest: str) -> Iterator[str]:

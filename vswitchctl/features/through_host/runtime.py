@@ -1,4 +1,4 @@
-"""Keep the nftables table, the routes, the proxy entries and the forwarding switches of an exit host."""
+"""Keep the nftables table, the routes, the proxy entries and the forwarding sysctls of an exit host."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import logging
 import math
 import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from ipaddress import ip_interface, ip_network
 from typing import Final, NamedTuple
@@ -49,35 +48,49 @@ class HostExit(NamedTuple):
 def _host_exits(topology: Topology) -> dict[str, HostExit]:
     """Return the details of each exit, by the name of its router."""
     result = {}
-    for found in find_exits(topology):
-        names = topology.routers[found.router].networks
-        texts = [text for name in names for text in topology.networks[name].gateway]
-        if any(prefix.version == 6 for prefix in found.public):
+    for host_exit in find_exits(topology):
+        names = topology.routers[host_exit.router].networks
+        address_texts = [text for name in names for text in topology.networks[name].gateway]
+        if any(prefix.version == 6 for prefix in host_exit.public):
             for nic in topology.endpoints().values():
                 if nic.network in names:
-                    texts += nic.ip
-        addresses = {ip_interface(text).ip for text in texts if ":" in text}
-        addresses.update(prefix.network_address for prefix in found.public if prefix.version == 4)
-        proxied = frozenset(ip for ip in addresses if any(ip in prefix for prefix in found.public))
+                    address_texts += nic.ip
+        addresses = {ip_interface(text).ip for text in address_texts if ":" in text}  # These are IPv6.
+        addresses.update(prefix.network_address for prefix in host_exit.public if prefix.version == 4)
+        proxied = frozenset(ip for ip in addresses if any(ip in prefix for prefix in host_exit.public))
         mtus = network_mtus(topology)
-        result[found.router] = HostExit(found, proxied, min(mtus[name] for name in names))
+        result[host_exit.router] = HostExit(host_exit, proxied, min(mtus[name] for name in names))
     return result
 
 
 Ways = Mapping[str, ExitWays]
 
 
+class _Applied(NamedTuple):
+    """The state of the host after `apply`, with which `poll` compares."""
+
+    ways: Ways
+    sysctl_values: list[int]
+
+
 def _find_ways_out(exits: Collection[Exit]) -> Ways:
-    return {found.device: find_exit_ways(found) for found in exits}
+    return {host_exit.device: find_exit_ways(host_exit) for host_exit in exits}
 
 
 def _routed_prefixes(exits: Collection[Exit]) -> set[AnyNetwork]:
-    return set[AnyNetwork]().union(*((*found.public, *found.private) for found in exits))
+    prefixes = set[AnyNetwork]()
+    for host_exit in exits:
+        prefixes.update(host_exit.public, host_exit.private)
+    return prefixes
 
 
 def _watched_prefixes(exits: Collection[Exit]) -> set[AnyNetwork]:
     """Return the prefixes whose routes decide about the ways of the routers."""
-    return _routed_prefixes(exits).union(map(ip_network, INTERNET.values()), *(one.opened for one in exits))
+    prefixes = _routed_prefixes(exits)
+    prefixes.update(map(ip_network, INTERNET.values()))
+    for host_exit in exits:
+        prefixes.update(host_exit.opened)
+    return prefixes
 
 
 class HostForwarding(HostSetting[Owner, HostExit]):
@@ -90,33 +103,27 @@ class HostForwarding(HostSetting[Owner, HostExit]):
     def __init__(self) -> None:
         self._table = Table()
         self._exits: Sequence[Exit] = ()
-        self._seen: tuple[Ways, list[int]] | None = None
+        self._applied: _Applied | None = None
         self._events: RoutingEvents | None = None
         self._opened_devices: frozenset[str] | None = None
         self._sources: frozenset[Address] | None = None
-        self._may_forward = True
+        self._may_forward = True  # It is false only after `stop_forwarding` has run.
 
     def desired(self, inputs: SettingInputs) -> dict[Owner, Wanted[HostExit]]:
         wanted = {}
         for name, stored in sorted(inputs.intent.items()):
-            for found in exits_on(stored, inputs.host):
-                owner = Owner(name, Section.ROUTERS.id(found.router))
-                wanted[owner] = Wanted(_host_exits(stored.topology)[found.router], owner)
+            for host_exit in exits_on(stored, inputs.host):
+                owner = Owner(name, Section.ROUTERS.id(host_exit.router))
+                wanted[owner] = Wanted(_host_exits(stored.topology)[host_exit.router], owner)
         return wanted
 
     def apply(
         self, difference: Mapping[Owner, HostExit | None], inputs: SettingInputs
     ) -> dict[Owner, Problem]:
         items = {owner: item for owner, item in difference.items() if item is not None}
-        self._seen = None
+        self._applied = None
         if not items:
-            if self._events is not None:
-                self._events.close()
-                self._events = None
-            self._exits = ()
-            if self._may_forward:
-                stop_forwarding()
-                self._may_forward = False
+            self._stop()
             return {}
         self._may_forward = True
         exits = [item.exit for item in items.values()]
@@ -129,7 +136,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             self._opened_devices = find_opened_devices(exits)
         ways = _find_ways_out(self._exits)
         kept = _find_kept_ports(items, ways)
-        # The rules come before the switches, because they restrict the forwarding.
+        # The rules come before the sysctls, because they restrict the forwarding.
         add_witnesses()
         self._load_rules(ways, {listener for listeners in kept.values() for listener in listeners})
         problems = {
@@ -145,19 +152,29 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         routes.set_proxies({(socket.if_nametoindex(device), address) for device, address in proxies})
         sysctls.set_ipv4_forwarding({*self._outer_devices(ways), *ways})
         sysctls.set_ipv6_forwarding(self._has_ipv6, {device for device, ip in proxies if ip.version == 6})
-        self._seen = ways, self._read_switches(ways)
+        self._applied = _Applied(ways, self._read_sysctls(ways))
         return problems
+
+    def _stop(self) -> None:
+        if self._events is not None:
+            self._events.close()
+            self._events = None
+        self._exits = ()
+        if self._may_forward:
+            stop_forwarding()
+            self._may_forward = False
 
     @property
     def _has_ipv6(self) -> bool:
-        return any(len(found.transits) > 1 for found in self._exits)
+        # The first transit is for IPv4, and a second one is for IPv6.
+        return any(len(host_exit.transits) > 1 for host_exit in self._exits)
 
     def _outer_devices(self, ways: Ways) -> frozenset[str]:
         """Return the devices of the host that must forward IPv4 for the routers."""
         further = (of_router.further for of_router in ways.values())
         return join_ways(ways, 4).devices.union(self._opened_devices or (), *further)
 
-    def _read_switches(self, ways: Ways) -> list[int]:
+    def _read_sysctls(self, ways: Ways) -> list[int]:
         """Return the forwarding settings that another program may change."""
         ipv4 = (*sorted(self._outer_devices(ways)), *ways)
         return [
@@ -171,7 +188,8 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         rules = Rules(self._exits, ways, restricted, restricts_ipv6, kept, has_fib())
         way = join_ways(ways, 4).joined(join_ways(ways, 6))
         # The source may also have changed while the daemon was stopped.
-        retired = (way.addresses if self._sources is None else self._sources) - way.sources
+        former_sources = way.addresses if self._sources is None else self._sources
+        retired = former_sources - way.sources
         is_new = self._table.load(rules.text())
         if is_new:
             devices = ", ".join(sorted(way.devices)) or "no device"
@@ -185,9 +203,10 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         return self._may_forward and any(change.kind == "veth" for change in pass_changes.changes)
 
     def poll(self) -> float:
-        if self._seen is None or self._events is None:
+        """Return the seconds until the next look, or 0 if the host has changed and `apply` must run."""
+        if self._applied is None or self._events is None:
             return math.inf
-        ways, switches = self._seen
+        ways, sysctl_values = self._applied
         if self._events.have_arrived(_watched_prefixes(self._exits)):
             former = self._opened_devices
             self._opened_devices = None  # If a step fails, `apply` looks again.
@@ -196,7 +215,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             self._opened_devices = find_opened_devices(self._exits)
             if self._opened_devices != former or ways != _find_ways_out(self._exits):
                 return 0.0
-        if switches == self._read_switches(ways) and self._table.is_intact():
+        if sysctl_values == self._read_sysctls(ways) and self._table.is_intact():
             return POLL_INTERVAL
         return 0.0
 
@@ -221,10 +240,11 @@ def _set_routes(items: Mapping[Owner, HostExit]) -> dict[Owner, Problem]:
     problems: dict[Owner, Problem] = {}
     owners: dict[Route, Owner] = {}
     for owner, item in items.items():
-        problems[owner] = Problem("waiting", f"the device {item.exit.device} does not exist yet")
-        with suppress(OSError):
-            owners |= dict.fromkeys(_list_routes(item, socket.if_nametoindex(item.exit.device)), owner)
-            del problems[owner]
+        try:
+            index = socket.if_nametoindex(item.exit.device)
+            owners |= dict.fromkeys(_list_routes(item, index), owner)
+        except OSError:
+            problems[owner] = Problem("waiting", f"the device {item.exit.device} does not exist yet")
     for route, error in routes.set_routes(owners.keys()).items():
         problems[owners[route]] = Problem(
             "failed", f"cannot add the host's route to {route.to}: {error.strerror}"

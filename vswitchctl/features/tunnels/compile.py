@@ -128,17 +128,17 @@ def _local_tunnels(layout: Topology, local: Topology, host: str) -> tuple[Topolo
 
 def _add_ports(builder: WiringBuilder, local_tunnels: tuple[Topology, Sequence[Tunnel]]) -> None:
     """Add the tunnel ports and their underlay configuration to `builder`."""
-    layout, ports = local_tunnels
-    for tunnel in ports:
+    layout, own_tunnels = local_tunnels
+    for tunnel in own_tunnels:
         spec = OvsPortSpec(tunnel.owner, tunnel.kind, tunnel=tunnel.spec)
         builder.add_port(
             tunnel.bridge, tunnel.towards, builder.device_name(tunnel.bridge, tunnel.towards), spec
         )
-    if ports and builder.facts.host in layout.hosts:
+    if own_tunnels and builder.facts.host in layout.hosts:
         in_userspace = {
             name for name, bridge in builder.ovs.bridges.items() if bridge.datapath_type == "netdev"
         }
-        builder.ends = tunnel_ends_of(layout, builder.facts.host, ports, in_userspace)
+        builder.ends = tunnel_ends_of(layout, builder.facts.host, own_tunnels, in_userspace)
 
 
 @step(_local_tunnels, host_wiring)
@@ -146,10 +146,10 @@ def _tunnel_ports(
     local_tunnels: tuple[Topology, Sequence[Tunnel]], wiring: Wiring
 ) -> dict[PortKey, tuple[str, str, str]]:
     """Map each tunnel port to its topology and the two bridges that the tunnel connects."""
-    layout, ports = local_tunnels
+    layout, own_tunnels = local_tunnels
     return {
         wiring.ports[tunnel.bridge, tunnel.towards]: (layout.name, *pair(tunnel.bridge, tunnel.towards))
-        for tunnel in ports
+        for tunnel in own_tunnels
     }
 
 

@@ -37,7 +37,9 @@ def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
         for name, device in devices.items()
         if any(ip_interface(interface).ip == wanted for interface in device.addresses)
     ]
-    bridges = {underlay_bridge(name) for name in devices} if names else set()
+    if not names:
+        return ""
+    bridges = {underlay_bridge(name) for name in devices}
     return next((name for name in names if name not in bridges), "")
 
 

@@ -50,8 +50,8 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 yield _error(stored, peer, MTU_CHECK, fault)
             elif echo is not None and echo.whole:
                 full_sized += 1
-            # Warn about the failed ping, because the stored tunnel status may be stale.
             elif echo is not None:
+                # Warn about the failed ping, because the stored tunnel status may be stale.
                 fault = Diagnosis(
                     f"host {peer} does not reply to pings at {address}",
                     "Check that the host runs, and that its firewall allows pings.",
@@ -65,8 +65,12 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> Diagnosis | None:
     """Explain why the tunnels to `peer` are down, or return None if no failure has been recorded."""
     places = placement(stored.topology)
-    dead = [pair for pair in sorted(stored.failed) if set(map(places.get, pair)) == {facts.host, peer}]
-    ports = [end.port for end in tunnel_ends(stored.topology) if dead and end.bridge in dead[0]]
+    hosts = {facts.host, peer}
+    failed_pairs = [pair for pair in stored.failed if {places.get(bridge) for bridge in pair} == hosts]
+    if not failed_pairs:
+        return None
+    bridges = min(failed_pairs)
+    ports = [end.port for end in tunnel_ends(stored.topology) if end.bridge in bridges]
     if not ports:
         return None
     device = device_with(stored.topology.hosts[facts.host].address, facts.devices)

@@ -144,21 +144,21 @@ class TunnelObserver:
         desired = snapshot.last_pass.desired
         layouts = {stored.topology.name: (stored, layout) for stored, layout in list_layouts(snapshot)}
         groups: dict[tuple[str, str, str], TunnelGroup] = {}
-        for port, (topology, a, b) in sorted(desired.tunnels.items()):
+        for port, (topology, bridge_a, bridge_b) in sorted(desired.tunnels.items()):
             spec = desired.ovs.ports.get(port)
             if topology not in layouts or spec is None or spec.tunnel is None:
                 continue
             stored, layout = layouts[topology]
             place = layout.places.get(port.bridge)
-            peer = layout.places.get(b if a == port.bridge else a)
+            peer = layout.places.get(bridge_b if bridge_a == port.bridge else bridge_a)
             # Skip unknown bridges, because the tunnel list may come from an older version of the topology.
             if place and peer and peer in layout.addresses:
-                group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
-                group = groups.setdefault((topology, place, peer), group)
+                new_group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
+                group = groups.setdefault((topology, place, peer), new_group)
                 group.ports.append(port)
-                if (min(a, b), max(a, b)) in stored.failed:
+                if (min(bridge_a, bridge_b), max(bridge_a, bridge_b)) in stored.failed:
                     group.reported.append(port)
-                if has_detour(stored, a, b):
+                if has_detour(stored, bridge_a, bridge_b):
                     group.relayed.append(port)
         return list(groups.values())
 
@@ -172,17 +172,19 @@ class TunnelObserver:
     def _check_own_ends(self, snapshot: HealthSnapshot, groups: Sequence[TunnelGroup]) -> None:
         devices = self._loop.netlink.read().addressed if groups else {}
         bridges = snapshot.last_pass.desired.ovs.bridges
-        results: dict[tuple[str, bool], tuple[str, Diagnosis | None]] = {}
+        # The device and the fault are found only once for each topology and kind of datapath.
+        diagnosed: dict[tuple[str, bool], tuple[str, Diagnosis | None]] = {}
         for group in groups:
             topology = group.stored.topology
             userspace = any(bridges[port.bridge].datapath_type == "netdev" for port in group.ports)
-            if (topology.name, userspace) not in results:
+            if (topology.name, userspace) not in diagnosed:
                 host = topology.hosts[snapshot.host]
                 device = device_with(host.address, devices)
+                # A missing device is a fault of its own, which `diagnose_own_end` reports.
                 carrier = not device or read_link_states([device])[device] is LinkState.UP
                 fault = diagnose_own_end(snapshot.host, host, devices, carrier, userspace)
-                results[topology.name, userspace] = device, fault
-            group.device, group.own_fault = results[topology.name, userspace]
+                diagnosed[topology.name, userspace] = device, fault
+            group.device, group.own_fault = diagnosed[topology.name, userspace]
             if userspace and group.failed and group.device and group.own_fault is None:
                 host = topology.hosts[snapshot.host]
                 group.own_fault = diagnose_undeclared_underlay(snapshot.host, host, group.device)
@@ -194,7 +196,7 @@ def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult
     This is assumed if the tunnel has never been up, but the remote host replies to pings.
     """
     return any(
-        not set(group.failed).isdisjoint(group.starting)
+        any(port in group.starting for port in group.failed)
         and group.address in replies
         and replies[group.address].answers
         for group in groups
@@ -263,24 +265,16 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             reason=reason,
             remedy=remedy,
             cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
-            explained_by=(
-                host_cause(group.peer),
-                switch_cause(group.peer),
-                switch_cause(group.place),
-                *_uplink_causes(group, group.peer),
-                *_uplink_causes(group, group.place),
-                underlay_cause(group.peer),
-                *([] if is_cut_off else [underlay_cause(group.place)]),
-            ),
+            explained_by=tuple(_explanations(group, is_cut_off)),
             blocks=_blocks(group.failed),
         )
-    fault = None
     if echo is not None and echo.largest < group.mtu:
         fault = diagnose_mtu(own, peer, group.mtu, echo)
-    if echo is not None and fault:
-        overhead = tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
-        blocks = _blocks(group.ports, larger_than=max(1, echo.largest - overhead))
-        return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
+        if fault:
+            overhead = tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
+            largest_inner_packet = max(1, echo.largest - overhead)  # The value 0 would block all sizes.
+            blocks = _blocks(group.ports, larger_than=largest_inner_packet)
+            return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:
         state = "is starting" if group.starting else "has no BFD state"
         return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} {state}")
@@ -296,6 +290,18 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             explained_by=(host_cause(group.peer),),
         )
     return view(health=Health.OK)
+
+
+def _explanations(group: TunnelGroup, is_cut_off: bool) -> Iterator[str]:
+    """Yield the IDs of faults that could explain a failed tunnel."""
+    yield host_cause(group.peer)
+    yield switch_cause(group.peer)
+    yield switch_cause(group.place)
+    yield from _uplink_causes(group, group.peer)
+    yield from _uplink_causes(group, group.place)
+    yield underlay_cause(group.peer)
+    if not is_cut_off:  # Otherwise, this is the cause of the fault itself.
+        yield underlay_cause(group.place)
 
 
 def _blocks(ports: Sequence[PortKey], larger_than: int = 0) -> tuple[Blockage, ...]:
