@@ -55,9 +55,8 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
     merged = request.merge(basis)
     # The size limits come first, because assigning addresses in an oversized topology takes too long.
     if request.is_checked and not shares_layout(merged.topology, stored.topology):
-        _refuse(
-            limit_errors(merged.topology, merged.sources, partial(_versions, request, stored), LAYOUT_LIMITS)
-        )
+        versions = partial(_versions, request, stored)
+        _refuse(limit_errors(merged.topology, merged.sources, versions, LAYOUT_LIMITS))
     merged = merged._replace(topology=_assign_addresses(merged, basis))
     topology = merged.topology
     home = _choose_home(request, basis)
@@ -143,7 +142,7 @@ def _assign_addresses(merged: Merged, basis: Basis) -> Topology:
         try:
             topology = with_free_addresses(topology, before, nics, basis.reservations)
         except NoAddressLeft as error:
-            # A single node is correct by itself, so a full range is a conflict rather than an error.
+            # A single node is correct by itself, so NoAddressLeft, which is a Conflict, passes unchanged.
             if merged.node:
                 raise
             raise InvalidTopology((locate(no_address_issue(error), merged),)) from error
@@ -167,7 +166,7 @@ def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored:
     place = partial(place_in, merged.sources, topology)
     versions = partial(_versions, request, stored)
     new_errors, stored_errors = edit_errors(
-        topology, before if stored.generation else None, change.only_removes
+        topology, before if stored.generation else None, only_removes=change.only_removes
     )
     _refuse(locate(issue, merged) for issue in new_errors)
     is_policy_only = shares_layout(topology, before)
@@ -175,6 +174,7 @@ def _validate(request: ChangeRequest, merged: Merged, change: ChangeSet, stored:
         _refuse(new_value_errors(topology, place, versions))
     # Flows can be counted only in a valid topology.
     if not stored_errors and not change.only_removes:
+        # The value None checks all ACLs.
         names = policy_subject(topology, before).acls if is_policy_only else None
         too_large = tuple(entity_errors(topology, "acls", names, place))
         if too_large:
@@ -196,9 +196,10 @@ def _check_assertions(
     return findings
 
 
-def _oversized_acls(stored: Topology) -> Iterator[tuple[str, str]]:
-    if all(issue.severity != "error" for issue in issues(stored)):
-        for error in entity_errors(stored, "acls", None, lambda _: Place("topology")):
+def _oversized_acls(before: Topology) -> Iterator[tuple[str, str]]:
+    """Yield the path and the message of each size error that the ACLs had before the change."""
+    if all(issue.severity != "error" for issue in issues(before)):
+        for error in entity_errors(before, "acls", names=None, place=lambda _: Place("topology")):
             yield error.path, error.message
 
 

@@ -36,13 +36,14 @@ class _Operation:
     """An apply, rollback or destroy operation whose progress is being tracked.
 
     Reconcile passes are numbered, and two numbers show which passes have read the operation's change:
-    - `since` is the last pass that started before the database write began.
-    - `stored` is the last pass that started before tracking began. Every later pass reads the change.
+    - `last_pass_before_write` is the last pass that started before the database write began.
+    - `last_pass_before_tracking` is the last pass that started before tracking began. Every later pass reads
+      the change.
     """
 
     view: OperationView
-    since: int
-    stored: int
+    last_pass_before_write: int
+    last_pass_before_tracking: int
     started: float
 
 
@@ -127,7 +128,7 @@ class Operations(Watcher):
         begun = self._loop.begun()
         with self._lock:
             running = [self._operations[operation_id] for operation_id in self._running]
-        views = [operation.view for operation in running if begun > operation.since]
+        views = [operation.view for operation in running if begun > operation.last_pass_before_write]
         for view in views:
             message = (
                 f"the {view.kind} operation on topology {view.topology} has reached the step: {step.name}"
@@ -139,6 +140,7 @@ class Operations(Watcher):
         with self._lock:
             self._last_pass_number = after.number
             self._lock.notify_all()
+        # The method `get` also updates the operation, and records its end.
         for operation_id in tuple(self._running):
             with suppress(NotFound):  # Newer operations may have evicted this operation in the meantime.
                 self.get(operation_id)
@@ -155,7 +157,9 @@ class Operations(Watcher):
             snapshot = self._loop.snapshot()
             last = snapshot.last_pass
             step = snapshot.step
-            if operation.view.state not in FINISHED and last.number <= self._last_pass_number:
+            # A pass counts only after the callback `passed` has received it.
+            is_pass_processed = last.number <= self._last_pass_number
+            if operation.view.state not in FINISHED and is_pass_processed:
                 operation = replace(operation, view=_updated_view(operation, last, step))
                 self._operations[operation_id] = operation
                 self._record_if_finished(operation.view)
@@ -225,14 +229,15 @@ class Operations(Watcher):
         """
         deadline = time.monotonic() + timeout
         while True:
-            state = self._processed_snapshot(deadline - time.monotonic())
+            snapshot = self._processed_snapshot(deadline - time.monotonic())
             view = self.get(operation_id)
             remaining = deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
-            if view.model_copy(update={"seconds": seen.seconds}) != seen:
+            has_progressed = view.model_copy(update={"seconds": seen.seconds}) != seen
+            if has_progressed:
                 return view
-            self._loop.wait(state, remaining)
+            self._loop.wait(snapshot, remaining)
 
     def _processed_snapshot(self, timeout: float) -> Snapshot:
         """Return the reconcile loop's state, after waiting for its latest result to be processed.
@@ -248,13 +253,14 @@ class Operations(Watcher):
 def _updated_view(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
     view = operation.view
     seconds = time.monotonic() - operation.started
-    if last.number <= operation.since:
+    if last.number <= operation.last_pass_before_write:
         return view.model_copy(
             update={"done": step.done, "total": step.total, "step": step.name, "seconds": seconds}
         )
     outcome = last.outcomes.get(view.topology)
     evaluate = _destroy_state if view.kind == "destroy" else _apply_state
-    state, errors = evaluate(view, outcome, last.number > operation.stored)
+    has_read_change = last.number > operation.last_pass_before_tracking
+    state, errors = evaluate(view, outcome, has_read_change)
     if last.stale:
         state = OperationState.FAILED
         errors = (last.stale,)

@@ -205,6 +205,7 @@ def _refuse_meters(bridge: str, switch_loop: LoopHandle, desired: DesiredState) 
     if not meters:
         return
     max_meters = switch_loop.meters(bridge).most
+    # The highest meter ID determines how many meters the bridge must support.
     if max_meters < max(meters):
         raise Conflict(
             (

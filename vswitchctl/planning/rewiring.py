@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
@@ -20,8 +20,13 @@ from vswitchctl.topology.similar_names import list_some
 
 _NO_TOPOLOGY: Final = Topology(name="none")
 
-_Fate = tuple[InterruptionKind, str, str]
-"""The kind, the entity and the message of an interruption. In the message, {} stands for the interfaces."""
+
+class _Fate(NamedTuple):
+    """An interruption. In the template of its message, {} stands for the interfaces."""
+
+    kind: InterruptionKind
+    entity: str
+    template: str
 
 
 def addresses_of(interface: Interface) -> set[str]:
@@ -53,7 +58,7 @@ def _is_external(node: object) -> bool:
     return isinstance(node, Namespace) and node.external
 
 
-def _loses_route(old: Namespace, new: Namespace) -> bool:
+def _changes_routes(old: Namespace, new: Namespace) -> bool:
     return (old.routes, old.default_route) != (new.routes, new.default_route)
 
 
@@ -157,11 +162,14 @@ class Rewiring:
         renamed = {}
         for end in self.touched:
             old = self.interfaces[end]
-            new = None if old.network in self.new.networks else self.settings_after(end)
+            if old.network in self.new.networks:
+                continue
+            new = self.settings_after(end)
             if new is None or new.network in self.old.networks:
                 continue
             if self.old.networks[old.network].subnets == self.new.networks[new.network].subnets:
                 renamed[old.network] = new.network
+        # The remaining removed networks are matched by their subnets alone.
         added = {
             self.new.networks[name].subnets: name
             for name in self.new.networks.keys() - self.old.networks.keys()
@@ -173,6 +181,7 @@ class Rewiring:
         return renamed
 
     def _network_after(self, name: str | None) -> str:
+        """Return the name of a network after the change, or '' if no network is given."""
         return self.renamed_networks.get(name, name) if name else ""
 
     @cached_property
@@ -222,7 +231,7 @@ class Rewiring:
             if (
                 isinstance(node, Namespace)
                 and isinstance(new_node, Namespace)
-                and _loses_route(node, new_node)
+                and _changes_routes(node, new_node)
             ):
                 networks.update(interface.network for interface in node.interfaces.values())
         return frozenset(networks)
@@ -257,6 +266,7 @@ class Rewiring:
         return renamed
 
     def _replaces(self, old: object, new: object) -> bool:
+        """Check whether two nodes have the same kind. An uplink must also keep its NIC and its networks."""
         if not isinstance(old, Uplink) or not isinstance(new, Uplink):
             return type(old) is type(new)
         remaining = old.trunk.keys() - self.removed_leaves
@@ -271,15 +281,16 @@ class Rewiring:
     def _loses_trunk(self) -> bool:
         """Check whether a link between two switches goes away, or an uplink stops carrying a network."""
         for name, node in self.old.nodes.items():
-            if isinstance(node, Uplink) and not self._replaces(
-                node, self.new.nodes.get(self._node_after(name))
-            ):
-                return True
+            if isinstance(node, Uplink):
+                successor = self.new.nodes.get(self._node_after(name))
+                if not self._replaces(node, successor):
+                    return True
         if self.old.links is self.new.links:
             return False
-        remaining = {frozenset(split_end(end).node for end in link.ends) for link in self.new.links}
+        linked_pairs = {frozenset(split_end(end).node for end in link.ends) for link in self.new.links}
+        # A trunk is a link that has no endpoint's interface at either end.
         trunks = (link.ends for link in self.old.links if self.interfaces.keys().isdisjoint(link.ends))
-        return any(frozenset(map(self._node_after, ends)) not in remaining for ends in trunks)
+        return any(frozenset(map(self._node_after, ends)) not in linked_pairs for ends in trunks)
 
     @cached_property
     def disturbed(self) -> frozenset[str]:
@@ -335,9 +346,9 @@ class Rewiring:
             heir = self._heir(end)
             if heir:
                 template = f"recreates {{}} as a new namespace '{heir}', without its sockets and processes"
-                return InterruptionKind.RECREATED, Section.NODES.id(node), template
+                return _Fate(InterruptionKind.RECREATED, Section.NODES.id(node), template)
         if successor is None or self.changes_network(end):
-            return InterruptionKind.UNPLUGGED, entity, f"unplugs {{}} from network '{network}'"
+            return _Fate(InterruptionKind.UNPLUGGED, entity, f"unplugs {{}} from network '{network}'")
         return self._pause(end, successor)
 
     def _pause(self, end: str, successor: str) -> _Fate | None:
@@ -347,16 +358,16 @@ class Rewiring:
         renamed = self.renamed_networks.get(network)
         if renamed:
             template = f"recreates network '{network}' as '{renamed}', which pauses the traffic of {{}}"
-            return InterruptionKind.RECREATED, entity, template
+            return _Fate(InterruptionKind.RECREATED, entity, template)
         if self.old.networks[network].tenant != self.new.networks[network].tenant:
             template = f"recreates network '{network}' for another tenant, which pauses the traffic of {{}}"
-            return InterruptionKind.RECREATED, entity, template
+            return _Fate(InterruptionKind.RECREATED, entity, template)
         if self._old_links[end] != self._new_links[successor]:
             template = f"replugs {{}} into '{self._new_links[successor]}', which pauses the traffic"
-            return InterruptionKind.RECREATED, Section.NODES.id(self._old_links[end]), template
+            return _Fate(InterruptionKind.RECREATED, Section.NODES.id(self._old_links[end]), template)
         if successor != end:
             template = f"recreates the port of {{}} as {successor}, which pauses the traffic"
-            return InterruptionKind.RECREATED, Section.INTERFACES.id(end), template
+            return _Fate(InterruptionKind.RECREATED, Section.INTERFACES.id(end), template)
         return None
 
     def _heir(self, end: str) -> str:

@@ -65,6 +65,7 @@ class TopologyWriter:
         unconfirmed_topologies = {change.topology for change in self._store.unconfirmed()}
         operation = self._write(request, expected_generation=expected_generation, confirm=confirm, text=text)
         is_new = before is None or before.generation != operation.generation
+        # If the generation stays the same, only a change that was already unconfirmed has a deadline.
         if confirm is not None and (is_new or operation.topology in unconfirmed_topologies):
             message = (
                 f"generation {operation.generation} of topology {operation.topology} will be rolled back in "

@@ -46,15 +46,18 @@ def _topology_holders(stored: Stored) -> Iterator[tuple[BridgeNumber, Holder]]:
         holder = holder_of(topology, Section.ROUTERS.id(router))
         yield ("rules", cookie(holder.owner)), holder
     tenants = defaultdict[str, set[str]](set)
-    for end, (holder, _, _, interface) in filtered_interfaces(topology).items():
+    for end, filtered in filtered_interfaces(topology).items():
+        holder = filtered.holder
+        interface = filtered.interface
         if end in stored.zones:
             for acl in interface.acls:
                 tenants[acl].add(holder.tenant)
             if interface.audit:
                 yield ("audit", cookie(holder.owner, LEARNED_RULE)), holder
     # A tenant can read the hit counts of an ACL that no other tenant uses.
-    for acl, (tenant, *others) in tenants.items():
-        if not others:
+    for acl, acl_tenants in tenants.items():
+        if len(acl_tenants) == 1:
+            (tenant,) = acl_tenants
             owner = Owner(topology.name, Section.ACLS.id(acl))
             yield ("rules", cookie(owner)), Holder(owner, tenant)
 
@@ -124,10 +127,12 @@ class BridgeNumbers:
 
     def __init__(self, file: HolderFile) -> None:
         self._file = file
+        # These caches make `_find` return the same object for as long as its input is unchanged.
         self._find = Latest(find_bridge_holders)
         self._by_name = Latest(_by_name)
         self._same_meters = Steady[MeterOwners]()
         self._finished: Mapping[str, BridgeHolders] | None = None
+        """The result of `_find` from the last handover, or None if that handover was incomplete."""
         saved = defaultdict[str, dict[BridgeNumber, Holder]](dict)
         for (bridge, kind, number), holder in file.read():
             saved[bridge][kind, number] = holder

@@ -64,8 +64,9 @@ class ContainedCompiler:
         """Wrap `compiler`. `on_topology` is called with each topology's name before it is compiled."""
         self._compiler = compiler
         self._on_topology = on_topology
-        # The topology that is being compiled ("" for the underlay), and the time at which that began.
-        self._current = "", 0.0
+        self._current_topology = ""
+        """The topology that is being compiled, or "" for the underlay."""
+        self._current_began = 0.0
         self._faults: dict[str, _Fault] = {}
         self._last = DesiredState()
         self._cookies: dict[str, Mapping[int, Owner]] = {}
@@ -119,7 +120,11 @@ class ContainedCompiler:
         keep: str,
         faults: dict[str, _Fault],
     ) -> _Compiled:
-        """Compile repeatedly, and add each topology that fails to `faults`, until the rest succeeds."""
+        """Compile repeatedly, and add each topology that fails to `faults`, until the rest succeeds.
+
+        An error without a culprit is retried once. If a topology is blamed again after it was left out, the
+        underlay is left out too. Any further error of these two kinds is raised.
+        """
         with_underlay = True
         may_retry = True
         while True:
@@ -134,7 +139,8 @@ class ContainedCompiler:
                 return _Compiled(desired, with_underlay)
             except Exception as error:
                 # If the error came from the shared underlay, search for the topology that has caused it.
-                name, began = self._current
+                name = self._current_topology
+                began = self._current_began
                 culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
                 if culprit is None:
                     if not may_retry:
@@ -150,7 +156,8 @@ class ContainedCompiler:
                     raise
 
     def _begin(self, topology: str) -> None:
-        self._current = topology, time.monotonic()
+        self._current_topology = topology
+        self._current_began = time.monotonic()
         self._on_topology(topology)
 
     def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:

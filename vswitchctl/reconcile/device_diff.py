@@ -300,7 +300,7 @@ def _owner(key: Hashable, observed: Any) -> Owner:
 def difference(observed: Any, wanted: Any) -> str:
     """Describe the differences between two device specifications, as in 'mtu 1500 -> 1400'."""
     if type(observed) is not type(wanted):
-        if isinstance(observed, tuple):
+        if isinstance(observed, tuple):  # A broken veth pair is observed as a tuple of its ends.
             return "damaged: one end of the veth pair is missing or down"
         return "damaged: unreadable"
     parts = []

@@ -126,6 +126,7 @@ class DevicePass:
         self._failures: dict[Owner, str] = {}
         self._tried: set[Owner] = set()
         self._attempted = flows.pass_changes.changes
+        """The changes that this pass has attempted. The list is shared with `pass_changes`."""
         self._initial_plan = self._plan()
         flows.pass_changes.found = self.ovs
 
@@ -258,9 +259,10 @@ class DevicePass:
         The caller batches these changes with the creation of ports, because every device change makes
         ovs-vswitchd rescan all ports.
         """
-        return change.kind is Kind.TAP and not (
-            self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
-        )
+        if change.kind is not Kind.TAP:
+            return False
+        involves_bridge = self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
+        return not involves_bridge
 
     def _new_bridge_flow_installer(self, plan: WiringPlan) -> Callable[[], None] | None:
         """Return a function that installs the flows of new bridges, or None if no bridge is new.
@@ -341,7 +343,9 @@ class DevicePass:
 
     def _releases_device(self, change: Change) -> bool:
         """Check whether the port or bridge being removed may still have a device in the kernel."""
-        devices = change.observed.devices(change.key.name) if change.kind is Kind.PORT else ()
+        if change.kind is not Kind.PORT:
+            return True
+        devices = change.observed.devices(change.key.name)
         return not devices or not self.netlink.devices.keys().isdisjoint(devices)
 
     def _apply_underlays(self, changes: Sequence[Change], progress: Progress) -> list[Failure]:
@@ -402,7 +406,8 @@ class DevicePass:
         # pending instead of failed. The next pass applies it.
         seen = {change.owner for change in self._initial_plan} | tried | last_failures.keys()
         unfinished = {change.owner for change in plan} & failures.keys()
-        for owner in unfinished - seen - new_failures.keys():
+        newly_needed = unfinished - seen - new_failures.keys()
+        for owner in newly_needed:
             pending[owner] = failures.pop(owner)
         remarks = {**self._bond_remarks(), **self.desired.remarks, **unprotected}
         return outcomes(self._intent, last, failures, pending, remarks)

@@ -191,7 +191,7 @@ def _drifted_flow_values(
     }
     flows_by_kind = {"missing": delta.add, "altered": altered, "not declared": delta.remove}
     for drift_kind, flows in flows_by_kind.items():
-        if not old_flows and not new_flows:
+        if not old_flows and not new_flows:  # No desired flow has changed, so no flow is skipped.
             yield drift_kind, flows.values()
         else:
             not_updated = (value for key, value in flows.items() if old_flows.get(key) == new_flows.get(key))

@@ -82,12 +82,13 @@ FlowTester = Callable[[FlowTable], Mapping[FlowKey, str]]
 class NewFlows(NamedTuple):
     """The new flows of one bridge, which are tested before they are installed.
 
-    The flag `there` is true if the bridge already exists with the required datapath type.
+    The flag `exists` is true if the bridge already exists with the required datapath type. `target` has all
+    desired flows of the bridge.
     """
 
     bridge: str
     spec: OvsBridgeSpec
-    there: bool
+    exists: bool
     flows: FlowTable
     target: PartedTable
 
@@ -139,15 +140,17 @@ def check_flows_supported(
     with suppress(RetryableError), closing(FlowDryRun(loop, candidate, desired, ovs)) as rehearsal:
         for bridge, spec, target in _bridges(candidate, desired):
             existing = ovs.owned.bridges.get(bridge)
-            stays = existing is not None and existing.datapath_type == spec.datapath_type
+            exists = existing is not None and existing.datapath_type == spec.datapath_type
             with suppress(RetryableError):
-                if not stays:
+                if not exists:
                     new_flows = target.whole
                 elif bridge in last_flows:
                     new_flows = _new_or_changed_flows(*target.changed_since(last_flows[bridge]))
                 else:
                     new_flows = _new_or_changed_flows(loop.flows(bridge).owned, target)
-                for group in rehearsal.refused(NewFlows(bridge, spec, stays, new_flows, target)):
+                rejections = rehearsal.refused(NewFlows(bridge, spec, exists, new_flows, target))
+                if rejections:
+                    group = rejections[0]
                     raise Conflict(f"{_list_entities(group)}: {group.found}", group.remedy)
 
 
@@ -169,7 +172,9 @@ def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
         if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
             missing = _new_or_changed_flows(loop.flows(bridge).owned, target)
             with closing(FlowDryRun(loop, stored, desired, ovs)) as rehearsal:
-                yield from rehearsal.refused(NewFlows(bridge, spec, there=True, flows=missing, target=target))
+                yield from rehearsal.refused(
+                    NewFlows(bridge, spec, exists=True, flows=missing, target=target)
+                )
 
 
 def _bridges(stored: Stored, desired: DesiredState) -> Iterator[tuple[str, OvsBridgeSpec, PartedTable]]:
@@ -204,7 +209,7 @@ class FlowDryRun:
         self._stored = stored
         self._desired = desired
         self._ovs = ovs
-        self._kind = Kinds().of
+        self._kind_of = Kinds().of
         self._accepted = defaultdict[str, set[FlowKind]](set)
         self._probes: dict[str, str] = {}
         self._cleanup = ExitStack()
@@ -220,11 +225,12 @@ class FlowDryRun:
         """
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
         for key, value in new_flows.flows.items():
-            kinds[self._kind(key, value)].append(key)
+            kinds[self._kind_of(key, value)].append(key)
         datapath = new_flows.spec.datapath_type
         bridge = self._choose_test_bridge(new_flows)
-        accepted = self._accepted[datapath]
-        probed_at, cached_kinds = self._loop.preview.probed.get(datapath, (-inf, set()))
+        accepted = self._accepted[datapath]  # This set is updated in place, so later calls see the results.
+        never_probed = (-inf, set[FlowKind]())
+        probed_at, cached_kinds = self._loop.preview.probed.get(datapath, never_probed)
         # A temporary test bridge is slow to create, so reuse the results of a recent test.
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
             accepted |= cached_kinds & kinds.keys()
@@ -240,7 +246,7 @@ class FlowDryRun:
         entities_by_reason = defaultdict[_Reason, list[tuple[EntityId, str | None]]](list)
         for key, message in rehearse(samples).items():
             # The rejection of a sample applies to all flows of its kind.
-            kind = self._kind(key, new_flows.flows[key])
+            kind = self._kind_of(key, new_flows.flows[key])
             refused_kinds.add(kind)
             reason = _explain_rejection(new_flows, Flow(key, samples[key]), message, rehearse)
             entities_by_reason[reason] += self._find_entities(new_flows, kinds[kind])
@@ -274,7 +280,7 @@ class FlowDryRun:
         same_datapath = [
             name for name, spec in sorted(self._ovs.owned.bridges.items()) if spec.datapath_type == datapath
         ]
-        candidates = (new_flows.bridge, *same_datapath) if new_flows.there else same_datapath
+        candidates = (new_flows.bridge, *same_datapath) if new_flows.exists else same_datapath
         for name in candidates:
             if self._loop.openflow.connected(name):
                 return name
@@ -313,7 +319,8 @@ def _find_unsupported_part(flow: Flow, rehearse: FlowTester) -> str:
         if rehearse({flow.key: alone}):
             return f"action '{actions_text(action)}'"
     described = describe(flow)
-    is_match_rejected = rehearse({flow.key: flow.value[:HEAD]})
+    without_actions = flow.value[:HEAD]
+    is_match_rejected = rehearse({flow.key: without_actions})
     return f"match '{described.match_text}'" if is_match_rejected else f"actions '{described.actions_text}'"
 
 

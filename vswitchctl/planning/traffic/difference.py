@@ -68,6 +68,7 @@ class Comparison:
         changed = [group for group in receivers if group.may_receive_otherwise]
         for sender in senders:
             candidates = receivers if sender.may_send_otherwise else changed
+            # Examining 16 candidates counts as one step of work.
             self._work.spend(len(candidates) // 16)
             for receiver in candidates:
                 if self._may_connect(sender, receiver):
@@ -83,6 +84,7 @@ class Comparison:
         return False
 
     def _side(self, group: Group, other: Role | None) -> Side:
+        """Return a group as the peer of `other`. An uplink hides the addresses that are inside for it."""
         if other is None or not group.port.is_uplink:
             return Side(group, NOTHING)
         return Side(group, self._find_inside(other.site, group.port.network, other.port.network))
@@ -101,25 +103,36 @@ class Comparison:
         return Ranges.union(found)
 
     def _compare(self, a: Group, b: Group) -> Iterator[Difference]:
-        old = (self._side(a, b.before), self._side(b, a.before))
-        new = (self._side(a, b.after), self._side(b, a.after))
-        before = find_reach(old[0], a.before, old[1], b.before)
-        after = find_reach(new[0], a.after, new[1], b.after)
-        for gained, sides, more, less in ((True, new, after, before), (False, old, before, after)):
-            for is_certain, path, boxes in self._subtract(more, less):
-                direct = (more.certain if is_certain else more.possible).get(Path(), ())
-                for box in _without_vague(a, b, boxes):
-                    found = Difference(gained, is_certain, *sides, path, box)
-                    yield from self._mark_implied(found, direct)
+        """Yield the gained and then the lost traffic from group `a` to group `b`."""
+        old_sender = self._side(a, b.before)
+        old_receiver = self._side(b, a.before)
+        new_sender = self._side(a, b.after)
+        new_receiver = self._side(b, a.after)
+        before = find_reach(old_sender, a.before, old_receiver, b.before)
+        after = find_reach(new_sender, a.after, new_receiver, b.after)
+        yield from self._list_surplus(new_sender, new_receiver, more=after, less=before, gained=True)
+        yield from self._list_surplus(old_sender, old_receiver, more=before, less=after, gained=False)
+
+    def _list_surplus(
+        self, sender: Side, receiver: Side, *, more: Reach, less: Reach, gained: bool
+    ) -> Iterator[Difference]:
+        """Yield the traffic that `more` has and `less` lacks."""
+        for is_certain, path, boxes in self._subtract(more, less):
+            traffic = more.certain if is_certain else more.possible
+            direct = traffic.get(Path(), ())  # The default path joins the primary addresses without NAT.
+            for box in _without_vague(sender.group, receiver.group, boxes):
+                found = Difference(gained, is_certain, sender, receiver, path, box)
+                yield from self._mark_implied(found, direct)
 
     def _subtract(self, more: Reach, less: Reach) -> Iterator[tuple[bool, Path, list[Box]]]:
         """Yield what only `more` has, from the certain to the possible, and each packet only once."""
         found: Traffic = defaultdict(list)
-        for own, other in zip(more, less, strict=True):
+        for own, other in zip(more, less, strict=True):  # This pairs the fields of `Reach` in their order.
+            is_certain = own is more.certain
             for path, boxes in own.items():
                 remaining = self._subtract_boxes(boxes, other[path] + found[path])
                 found[path] += remaining
-                yield own is more.certain, path, remaining
+                yield is_certain, path, remaining
 
     def _subtract_boxes(self, boxes: list[Box], holes: list[Box]) -> list[Box]:
         equal = set(holes)
@@ -142,10 +155,10 @@ class Comparison:
         sent = found.box.services
         holes = (between_stations(box, in_both_versions(box.services)) for box in direct)
         remaining = subtract([between_stations(found.box, _received(found))], holes, self._work)
-        own = Ranges.union(box.services for box in remaining)
+        not_implied = Ranges.union(box.services for box in remaining)
         if found.path.inside_port:
-            own = sent & whole_protocols(own)
-        for some, is_implied in ((own, False), (sent - own, True)):
+            not_implied = sent & whole_protocols(not_implied)
+        for some, is_implied in ((not_implied, False), (sent - not_implied, True)):
             if some:
                 yield found._replace(box=found.box._replace(services=some), is_implied=is_implied)
 
@@ -161,6 +174,7 @@ def _is_side_way(found: Difference) -> bool:
 
 
 def _received(found: Difference) -> Ranges:
+    """Return the services as they arrive, after a port forward has translated their port."""
     sent = found.box.services
     if not found.path.inside_port:
         return sent
@@ -168,7 +182,7 @@ def _received(found: Difference) -> Ranges:
 
 
 def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator[Box]:
-    """Leave out that future VMs 'with some address' change, where another box names their addresses."""
+    """Remove the services of precise boxes from vague boxes, which name no address of a future VM."""
 
     def is_vague(box: Box) -> bool:
         sides = ((sender, box.sources), (receiver, box.targets))

@@ -77,6 +77,7 @@ def _place(
             station.labels & targets,
             attachment and attachment.routes,
             _list_versions(primary),
+            # The addresses of an existing station count only if they differ from its primary ones.
             station.addresses if station.is_stand_in or station.addresses != primary else None,
         )
         name = station.node if station.port.is_uplink else station.name
@@ -85,7 +86,10 @@ def _place(
 
 
 class _Version:
-    """Signs the stations of one version. Both versions share `numbers`."""
+    """Computes the signatures of the stations in one version of the topology.
+
+    `numbers` gives each distinct value a number. Both versions share it, so equal numbers mean equal values.
+    """
 
     def __init__(self, site: Site, numbers: dict[Hashable, int]) -> None:
         self._site = site
@@ -142,7 +146,9 @@ def _list_versions(addresses: Ranges) -> tuple[bool, bool]:
     """Return whether there are IPv4 addresses, and whether there are IPv6 addresses."""
     if not addresses:
         return False, False
-    return addresses.edges[0] in VERSIONS[4], addresses.edges[-1] - 1 in VERSIONS[6]
+    lowest = addresses.edges[0]
+    highest = addresses.edges[-1] - 1
+    return lowest in VERSIONS[4], highest in VERSIONS[6]
 
 
 def _describe_networks(site: Site) -> Iterator[tuple[str, Hashable]]:
@@ -175,7 +181,7 @@ class _NatTargets(NamedTuple):
     vms: frozenset[Label | None]
 
     def include(self, station: Station) -> bool:
-        if not self.vms:
+        if not self.vms:  # Every changed entry adds a label or None, so no entry has changed.
             return False
         port = station.port
         has_address = any(some & self.addresses for some in (station.addresses, port.accepted, port.forged))

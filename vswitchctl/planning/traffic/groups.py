@@ -75,7 +75,7 @@ class Role(Party):
         numbers = []
         for address in addresses.numbers():
             numbers += self._numbers[address]
-        self.site.work.spend(len(numbers) // 16)
+        self.site.work.spend(len(numbers) // 16)  # Collecting 16 numbers counts as one step of work.
         return Ranges.of((number, number + 1) for number in numbers)
 
     @cached_property
@@ -107,6 +107,7 @@ class Group:
         self.may_send_otherwise = may_send_otherwise
         self.may_receive_otherwise = may_receive_otherwise
         self.roles = [role for role in (before, after) if role is not None]
+        """The existing roles, oldest first. `roles[0]` and `roles[-1]` are the same if only one exists."""
         self.stations = self.roles[-1].members
         self.port = self.roles[-1].port
         self.is_future = self.stations[0].is_stand_in
@@ -140,7 +141,7 @@ class Group:
         multicast = rest & role.site.ways.multicast_addresses(role.port.network)
         yield AddressKind.OTHER, rest - multicast - LINK_LOCAL
         yield AddressKind.LINK_LOCAL, rest & LINK_LOCAL
-        # The broadcast address of a subnet changes with the subnet, so the general one stands for it.
+        # The broadcast address of a subnet changes with the subnet, so 255.255.255.255 stands for it.
         if multicast - MULTICAST:
             multicast = (multicast & MULTICAST) | _BROADCAST
         yield AddressKind.MULTICAST, multicast
@@ -153,7 +154,7 @@ class Group:
         return own
 
     def users_of(self, places: Ranges) -> Ranges:
-        """Return the numbers of the stations that use some places."""
+        """Return the numbers of the stations that the places name, or of all stations if they name none."""
         return (places & self.everyone) or self.everyone
 
     def list_stations(self, numbers: Ranges) -> Iterator[Station]:

@@ -27,15 +27,15 @@ MAX_LINES: Final = 20
 
 def with_traffic(view: ImpactView, summary: TrafficSummary, old: Stored | None, new: Stored) -> ImpactView:
     """Add the traffic to the impact on the hosts."""
-    kinds = [(line, _list_kinds(line)) for line in summary.lines]
-    lines = tuple(_describe_line(line, words, old or new, new) for line, words in kinds[:MAX_LINES])
+    listed = [(line, _list_kinds(line)) for line in summary.lines]
+    lines = tuple(_describe_line(line, kinds, old or new, new) for line, kinds in listed[:MAX_LINES])
     return view.model_copy(
         update={
-            "gained": sum(line.change.pairs * len(words) for line, words in kinds if line.change.gained),
-            "lost": sum(line.change.pairs * len(words) for line, words in kinds if not line.change.gained),
-            "ending": sum(line.ending * len(words) for line, words in kinds),
+            "gained": sum(line.change.pairs * len(kinds) for line, kinds in listed if line.change.gained),
+            "lost": sum(line.change.pairs * len(kinds) for line, kinds in listed if not line.change.gained),
+            "ending": sum(line.ending * len(kinds) for line, kinds in listed),
             "lines": lines,
-            "more": len(kinds) - len(lines),
+            "more": len(listed) - len(lines),
             "complete": summary.is_complete,
             "outside_gained": _list_outside((one for one in summary.differences if one.gained), new),
             "outside_lost": _list_outside((one for one in summary.differences if not one.gained), old or new),
@@ -77,11 +77,14 @@ def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[Ou
         is_outside = outer.port.is_uplink and outer.port.network in outsides
         if not is_outside or not found.is_certain or not (sender.is_endpoint or receiver.is_endpoint):
             continue
-        a = sender.roles[-1 if found.gained else 0]
-        b = receiver.roles[-1 if found.gained else 0]
-        for way in index_ways(a, b).get(found.path.nat_address, ()):
+        # Gained traffic exists in the newest version, and lost traffic in the oldest.
+        version_index = -1 if found.gained else 0
+        sending = sender.roles[version_index]
+        receiving = receiver.roles[version_index]
+        inner = receiving if outer is sender else sending
+        for way in index_ways(sending, receiving).get(found.path.nat_address, ()):
             if way.services & found.box.services:
-                views += _describe_outside(found, b if outer is sender else a, way, stored)
+                views += _describe_outside(found, inner, way, stored)
                 break
     return tuple(dict.fromkeys(views))
 
@@ -104,7 +107,7 @@ def _describe_outside(found: Difference, inner: Role, way: Way, stored: Stored) 
         yield OutsideView(
             incoming=incoming,
             endpoint=inner.members[index].name,
-            address=range_text(found.path.nat_address or inner.primary_of(index) & VERSIONS[6]),
+            address=range_text(found.path.nat_address or (inner.primary_of(index) & VERSIONS[6])),
             service=describe_services(found.box.services, [4]) if is_forward else "",
             through_host=found.path.through_host,
             line=Cause("", way.entity).line(stored.sources),

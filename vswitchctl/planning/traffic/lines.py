@@ -85,6 +85,7 @@ def count_line_steps(found: Difference) -> int:
 
 
 def _rank(line: Line) -> tuple[bool, bool, bool, bool, int]:
+    """Sort openings from the outside first, and then losses, certain lines, outside sources and big lines."""
     change = line.change
     is_opening = change.gained and change.networks[0] == OUTSIDE
     return not is_opening, change.gained, not change.certain, change.source != OUTSIDE, -change.pairs
@@ -114,7 +115,8 @@ def _fold_possible(
 ) -> dict[_Subject, _Subject | None]:
     """Make one line of traffic that is certain for some addresses, and possible for all others.
 
-    This is the usual case on a physical LAN, which may have a router of its own.
+    This is the usual case on a physical LAN, which may have a router of its own. The result maps each
+    certain subject to its wider replacement, and its possible twin to None, which hides that line.
     """
     certain = {(_unlimited(one), services[one]): one for one in examples if one.is_certain}
     folded: dict[_Subject, _Subject | None] = {}
@@ -185,9 +187,15 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         inside_port=path.inside_port,
         certain=subject.is_certain,
     )
-    stays = len(sender.roles) == len(receiver.roles) == 2
-    ending = change.pairs if stays and not is_future and not subject.gained else 0
+    ending = (
+        change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
+    )
     return Line(change, example, pair, services, _KIND_WORDS[path.kind], is_future, ending)
+
+
+def _stays(group: Group) -> bool:
+    """Check whether the stations exist both before and after the change."""
+    return group.before is not None and group.after is not None
 
 
 def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Group) -> str:
@@ -225,7 +233,7 @@ def _describe_name(found: NameDifference) -> Line:
         pairs=len(group.stations),
         networks=(group.port.network, found.name),
     )
-    ending = change.pairs if len(group.roles) == 2 and not group.is_future and not found.gained else 0
+    ending = change.pairs if _stays(group) and not group.is_future and not found.gained else 0
     return Line(change, found, (group.stations[0],), found.services, "", group.is_future, ending)
 
 
@@ -233,6 +241,7 @@ def _merge(lines: Iterable[Line]) -> Iterable[Line]:
     """Merge the lines that differ only in their stations. An existing endpoint is the better example."""
     merged: dict[object, Line] = {}
     for line in sorted(lines, key=lambda line: line.is_future):
+        # A line about a DNS name has only one station, its sender.
         names = zip(line.stations, (line.change.source, line.change.to), strict=False)
         uplinks = tuple(name for station, name in names if station.port.is_uplink)
         key = (*line.change.model_dump(exclude={"source", "to", "pairs"}).values(), uplinks)

@@ -37,11 +37,16 @@ class Path(NamedTuple):
 
 
 Traffic = defaultdict[Path, list[Box]]
-"""The boxes have places, and the services as they are sent."""
+"""The packets on each path. The boxes have places (see `groups.py`), and the services before NAT."""
 
 
 class Reach(NamedTuple):
-    """The connections that work certainly, or if the outside relays them, and all packets that may arrive."""
+    """The traffic from one group to another.
+
+    - `certain` has the connections that certainly work.
+    - `relayed` has the connections that work if the outside relays them.
+    - `possible` has all packets that may arrive.
+    """
 
     certain: Traffic
     relayed: Traffic
@@ -61,12 +66,14 @@ def list_ways(a: Role, b: Role) -> Iterator[Way]:
     find = ways.inside if a.port.is_uplink or b.port.is_uplink else ways.between
     has_known_links = all(role.is_attached and not role.members[0].is_stand_in for role in (a, b))
     for way in find(a.terminal, b.terminal):
+        # A way has an entity if it leads through a router, and none if it stays on the link.
         if way.entity or not has_known_links or is_linked(a, b, way):
             yield way
 
 
 def find_path(a: Role, way: Way) -> Path:
-    if way.targets:
+    """Return the path of the packets that the sender `a` sends along a way."""
+    if way.targets:  # The way has destination NAT.
         return Path(
             nat_address=NOTHING if way.is_relayed and way.is_on_host else way.destinations,
             is_inbound=True,
@@ -77,7 +84,8 @@ def find_path(a: Role, way: Way) -> Path:
     if way.is_relayed or not way.entity:
         return Path(is_relayed=way.is_relayed)
     topology = a.site.topology
-    is_masqueraded = not (way.seen or way.sources) - exit_only_addresses(topology)
+    sources_after_nat = way.seen or way.sources
+    is_masqueraded = not (sources_after_nat - exit_only_addresses(topology))
     is_leaving = len(way.networks) == 1 and way.returns is None
     return Path(nat_address=way.seen or NOTHING, through_host=is_leaving and is_masqueraded)
 
@@ -94,6 +102,7 @@ def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> 
         if not way.services:
             continue
         path = find_path(a, way)
+        # These three entries follow the order of the fields of `Reach`.
         found = (
             _list_connections(a, b, way) if way.is_certain else (),
             _list_connections(a, b, way) if way.is_relayed and not way.is_certain else (),
@@ -104,10 +113,10 @@ def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> 
                 a.site.work.spend(2)
                 sources = sender.group.places(a, box.sources, sender.hidden)
                 targets = receiver.group.places(b, box.targets, receiver.hidden)
-                for (first, senders), (second, receivers) in product(sources, targets):
-                    if first is not AddressKind.MULTICAST:  # No receiver accepts such a source.
+                for (source_kind, senders), (target_kind, receivers) in product(sources, targets):
+                    if source_kind is not AddressKind.MULTICAST:  # No receiver accepts such a source.
                         placed = Box(senders, receivers, box.services)
-                        _add(traffic, path._replace(kind=max(first, second)), way, placed)
+                        _add(traffic, path._replace(kind=max(source_kind, target_kind)), way, placed)
         is_between_endpoints = sender.group.is_endpoint and receiver.group.is_endpoint
         if not way.entity and is_between_endpoints and _passes_frames(a, b):
             reach.certain[Path()].append(Box(sender.group.everyone, receiver.group.everyone, NON_IP))

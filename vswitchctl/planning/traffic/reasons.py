@@ -35,8 +35,9 @@ def explain(line: Line, *, after: bool) -> Cause:
         if role is None:
             return Cause(f"{station.name} does not exist")
         # The station's ACLs may have other names than the equal ones of the rest of its group.
-        roles.append(Role(role.site, [role.members[group.stations.index(station)]]))
-    passes = found.gained == after
+        member = role.members[group.stations.index(station)]
+        roles.append(Role(role.site, [member]))
+    passes = found.gained == after  # Gained traffic passes after the change, and lost traffic before it.
     if isinstance(found, NameDifference):
         return _explain_name(found, roles[0], passes=passes)
     return _explain_packet(found, line.stations, roles[0], roles[1], passes=passes)
@@ -45,7 +46,8 @@ def explain(line: Line, *, after: bool) -> Cause:
 def _explain_packet(found: Difference, pair: tuple[Station, ...], a: Role, b: Role, *, passes: bool) -> Cause:
     if found.box.services == NON_IP:
         return _UNFILTERED if passes else Cause("an ACL or a missing link stops frames that carry no IP")
-    if not found.box.services - DHCP_REPLIES and not a.port.serves_dhcp:
+    has_only_dhcp_replies = not (found.box.services - DHCP_REPLIES)
+    if has_only_dhcp_replies and not a.port.serves_dhcp:
         return Cause("port security allows only a DHCP server to send the packet", pair[0].entity)
     ways = list(_list_example_ways(found, a, b))
     if not ways and found.path.kind is AddressKind.OTHER:
@@ -81,6 +83,7 @@ def _list_example_ways(found: Difference, a: Role, b: Role) -> Iterator[Way]:
 
 
 def _find_address(role: Role, places: Ranges) -> Ranges:
+    """Return the lowest address of each IP version in `places`, or else the primary addresses."""
     addresses = places & EVERY_ADDRESS
     if not addresses:
         return role.primary
