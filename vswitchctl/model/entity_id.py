@@ -28,15 +28,16 @@ class Section(Enum):
     ACLS = "acls"
     EXPECT = "expect"
 
-    def __init__(self, name: str) -> None:
-        self.prefix = f"{name}/"
+    def __init__(self, value: str) -> None:
+        self.prefix = f"{value}/"
 
     def id(self, name: str) -> EntityId:
         return EntityId(self.prefix + name)
 
     def part(self, name: str, *path: object) -> EntityId:
         """Return the identifier of a part of an object, such as a rule of an ACL."""
-        return EntityId("/".join((self.id(name), *map(str, path))))
+        steps = [self.id(name), *map(str, path)]
+        return EntityId("/".join(steps))
 
     def has(self, entity: str) -> bool:
         return entity.startswith(self.prefix)

@@ -88,9 +88,10 @@ def with_hard_timeout(value: FlowValue, seconds: int) -> FlowValue:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """The flows of a bridge, stored in small chunks.
+    """The flows of a bridge, stored in small parts.
 
-    Successive versions of the table share their unchanged chunks, which makes comparisons fast.
+    `apps` maps the name of each OpenFlow app to its parts, and each part is a `FlowTable` with its own ID.
+    Successive versions of the table share their unchanged parts, which makes comparisons fast.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -101,7 +102,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         """Return all flows in one merged table. Raise InternalError if two flows have the same key."""
         table: FlowTable = {}
         count = 0
-        for part in self._chunks():
+        for part in self._parts():
             table.update(part)
             count += len(part)
         if count != len(table):
@@ -111,12 +112,12 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
             )
         return table
 
-    def _chunks(self) -> Iterator[FlowTable]:
+    def _parts(self) -> Iterator[FlowTable]:
         return chain.from_iterable(parts.values() for parts in self.apps.values())
 
     def entries(self) -> Iterator[Entry]:
         """Iterate over all flows of the bridge in order, without merging them into one dictionary."""
-        return chain.from_iterable(part.items() for part in self._chunks())
+        return chain.from_iterable(part.items() for part in self._parts())
 
     def free_whole(self) -> None:
         """Discard the cached merged flow table, which needs 10 MB for a large bridge.
@@ -132,7 +133,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return iter(self.whole)
 
     def __len__(self) -> int:
-        return sum(len(part) for part in self._chunks())
+        return sum(len(part) for part in self._parts())
 
     def __eq__(self, other: object) -> bool:
         return self.whole == (other.whole if isinstance(other, PartedTable) else other)
@@ -142,10 +143,10 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     def owned(self, owners: AbstractSet[bytes]) -> int:
         """Count the flows whose cookie starts with one of the 6-byte prefixes in `owners`.
 
-        Flows are stored in chunks with a common cookie prefix, so checking one flow per chunk is enough.
+        Flows are stored in parts with a common cookie prefix, so checking one flow per part is enough.
         """
         count = 0
-        for part in self._chunks():
+        for part in self._parts():
             if part:
                 first_value = next(iter(part.values()))
                 if first_value[:6] in owners:
@@ -153,7 +154,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return count
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """Return (old flows, new flows) for the chunks of this table that differ from an older version."""
+        """Return (old flows, new flows) for the parts of this table that differ from an older version."""
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}
         for app in before.apps.keys() | self.apps.keys():
@@ -161,10 +162,10 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
             new_parts = self.apps.get(app, {})
             if old_parts is new_parts:
                 continue
-            for name, flows in old_parts.items():
-                if new_parts.get(name) is not flows:
+            for part_id, flows in old_parts.items():
+                if new_parts.get(part_id) is not flows:
                     old_flows.update(flows)
-            for name, flows in new_parts.items():
-                if old_parts.get(name) is not flows:
+            for part_id, flows in new_parts.items():
+                if old_parts.get(part_id) is not flows:
                     new_flows.update(flows)
         return old_flows, new_flows

@@ -83,10 +83,16 @@ class Membership(NamedTuple):
 
 
 SERVICE = 0xFF
-"""A reserved overlay ID that keeps the DHCP and DNS server's traffic on the local bridge."""
+"""A reserved value of `Membership.mesh` that keeps the DHCP and DNS server's traffic on the local bridge."""
 
 Prefix = tuple[int, int]
 """An IP prefix as (address, prefix length), with the address stored as an integer."""
+
+# These aliases name the two integers of a pair, in order.
+_VersionAndAddress = tuple[int, int]
+_IpAndMac = tuple[int, int]
+_ValueAndMask = tuple[int, int]
+_AddressAndPort = tuple[int, int]
 
 
 class AllowedSource(NamedTuple):
@@ -102,7 +108,7 @@ class AllowedSource(NamedTuple):
     ipv4: tuple[Prefix, ...]
     ipv6: tuple[Prefix, ...]
     any_address: bool
-    routers: tuple[tuple[int, int], ...] = ()
+    routers: tuple[_VersionAndAddress, ...] = ()
 
 
 class PortSecurity(NamedTuple):
@@ -184,7 +190,7 @@ class AclRule:
     protocol: int | None
     icmp_type: int | None
     peers: tuple[AddressTerm, ...] | None
-    ports: tuple[tuple[int, int], ...] | None
+    ports: tuple[_ValueAndMask, ...] | None
     conjunction: int
     reject: bool = False
     log: bool = False
@@ -192,7 +198,7 @@ class AclRule:
     @property
     def of_connections(self) -> bool:
         """Check whether the ACL rule is stateful and matches traffic that conntrack can track."""
-        untracked_icmp_types = UNFOLLOWED.get(self.protocol or 0, ())
+        untracked_icmp_types = () if self.protocol is None else UNFOLLOWED.get(self.protocol, ())
         return self.stateful and self.icmp_type not in untracked_icmp_types
 
     @property
@@ -417,8 +423,8 @@ class SwitchNetwork:
     - `ageing` is the number of seconds after which an idle learned MAC address expires.
     - `gateway` is the MAC address of the gateway, or None if the network has no router.
     - `apart` lists the ports behind which another bridge applies rate limits to flooded frames.
-    - `split` contains (overlay ID, ports) pairs for split horizon. A frame from that overlay is flooded only
-      to those ports.
+    - `split` contains (mesh, ports) pairs for split horizon. A frame from a port with that `Membership.mesh`
+      is flooded only to those ports.
     """
 
     tag: int
@@ -445,7 +451,7 @@ class RoutedNetwork:
     tag: int
     owner: Owner
     mac: int
-    gateways: tuple[tuple[int, int], ...]
+    gateways: tuple[_VersionAndAddress, ...]
     subnets: tuple[tuple[int, Prefix], ...]
     mtu: int = 0
 
@@ -534,7 +540,7 @@ class NextHop:
     version: int
     address: int
     mac: int
-    gateway: tuple[int, int]
+    gateway: _IpAndMac
     ofport: int
     owner: Owner
 
@@ -559,7 +565,7 @@ class NextHopProbe:
     tag: int
     version: int
     address: int
-    gateway: tuple[int, int]
+    gateway: _IpAndMac
     end: str = ""
     ofport: int = 0
     mac: int = 0
@@ -608,7 +614,7 @@ class LanGateway:
     vid: int | None
     gateway: int
     mac: int
-    addresses: tuple[tuple[int, int], ...]
+    addresses: tuple[_VersionAndAddress, ...]
     before: frozenset[int] | None
     answers: bool = False
     pool: tuple[int, ...] = ()
@@ -706,9 +712,9 @@ class ForwardNat(NamedTuple):
     number: int
     address: int
     protocol: int
-    ports: tuple[tuple[int, int], ...]
-    targets: tuple[tuple[int, int], ...]
-    failed: frozenset[tuple[int, int]] = frozenset()
+    ports: tuple[_ValueAndMask, ...]
+    targets: tuple[_AddressAndPort, ...]
+    failed: frozenset[_AddressAndPort] = frozenset()
     by_address: bool = False
 
 

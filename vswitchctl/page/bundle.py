@@ -136,6 +136,7 @@ def _publish(output: Path, directory: Path, checksum: str) -> None:
 if __name__ == "__main__":
     workspace_argument = Path(sys.argv[1])
     try:
+        # `install` does nothing if the web UI is up to date, but the workspace must be prepared anyway.
         prepare(workspace_argument, with_tools=True)
         install(workspace=workspace_argument)
     except BuildError as failure:

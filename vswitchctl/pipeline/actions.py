@@ -119,12 +119,12 @@ Open vSwitch calls it NXAC2PT_USERDATA in ofp-actions.c.
 
 # The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
 # Open vSwitch calls the flags NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN and NX_NAT_RANGE_PROTO_MIN.
-_NAT_IPV4 = 1
-_NAT_IPV6 = 4
-_NAT_PORT = 16
+_NAT_HAS_IPV4 = 1
+_NAT_HAS_IPV6 = 4
+_NAT_HAS_PORT = 16
 
 
-_NAT_IPV4_LAST = 2
+_NAT_HAS_IPV4_LAST = 2
 """The flag that shows that a NAT action contains the end of an IPv4 range (NX_NAT_RANGE_IPV4_MAX)."""
 
 # The flags that select source or destination NAT (NX_NAT_F_SRC and NX_NAT_F_DST).
@@ -241,7 +241,9 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
             f"cannot move {width} bits from field '{src.name}' to field '{dst.name}': one of the fields "
             "is too narrow"
         )
-    body = _u16(width, from_offset, to_offset) + _u32(from_field.action_header) + _u32(to_field.action_header)
+    width_and_offsets = _u16(width, from_offset, to_offset)
+    field_headers = _u32(from_field.action_header) + _u32(to_field.action_header)
+    body = width_and_offsets + field_headers
     return Action("move", _encode_nicira(_MOVE, body), frozenset({dst.name}))
 
 
@@ -269,7 +271,8 @@ def clear_in_port() -> Action:
 
 def output_reg(bits: Bits) -> Action:
     """Send the packet to the port whose number is in the given register bits."""
-    body = _encode_range(bits) + _u32(bits.field.action_header) + bytes(8)
+    max_length_and_padding = bytes(8)
+    body = _encode_range(bits) + _u32(bits.field.action_header) + max_length_and_padding
     return Action("output_reg", _encode_nicira(_OUTPUT_REG, body), frozenset({"output"}))
 
 
@@ -285,6 +288,7 @@ def pop_vlan() -> Action:
 
 def set_vlan(vid: int | Var) -> Action:
     """Set the VLAN ID of the outer tag. The bit OFPVID_PRESENT is always added to `vid`."""
+    # A template variable has no value yet, so `base` adds the bit when the template is filled in.
     value = vid if isinstance(vid, Var) else vid | VID_PRESENT
     return set_field(VLAN_VID, value, base=VID_PRESENT)
 
@@ -360,11 +364,11 @@ def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> A
     Set `end` to 'src' for source NAT or to 'dst' for destination NAT. The port is optional.
     """
     length = 4 if version == 4 else 16
-    range_flags = _NAT_IPV4 if version == 4 else _NAT_IPV6
+    range_flags = _NAT_HAS_IPV4 if version == 4 else _NAT_HAS_IPV6
     direction = {"src": _NAT_SOURCE, "dst": _NAT_DESTINATION}[end]
     port_parts: tuple[Part, ...] = ()
     if port is not None:
-        range_flags |= _NAT_PORT
+        range_flags |= _NAT_HAS_PORT
         port_parts = number(2, port, limit=0xFFFF)
     address_parts = number(length, address, limit=(1 << (8 * length)) - 1)
     flags = _u16(direction, range_flags)
@@ -378,7 +382,7 @@ def translate_as_before() -> Action:
 
 def nat_pool(first: int | Var, last: int | Var) -> Action:
     """Return a source NAT action that selects an IPv4 address between `first` and `last`."""
-    flags = _u16(_NAT_SOURCE | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
+    flags = _u16(_NAT_SOURCE | _NAT_PERSISTENT, _NAT_HAS_IPV4 | _NAT_HAS_IPV4_LAST)
     addresses = number(4, first, limit=0xFFFFFFFF) + number(4, last, limit=0xFFFFFFFF)
     return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *addresses))
 
@@ -397,7 +401,8 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
         raise InternalError(
             f"check_pkt_larger needs a result field of one bit, but field '{into.name}' has {into.width} bits"
         )
-    body = (*number(2, length, limit=0xFFFF), _u16(into.offset) + _u32(into.field.action_header))
+    result_bit = _u16(into.offset) + _u32(into.field.action_header)
+    body = (*number(2, length, limit=0xFFFF), result_bit)
     return Action("check_pkt_larger", _encode_nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
 
 
@@ -510,19 +515,26 @@ _TO_LOAD = 1 << 11
 _TO_OUTPUT = 2 << 11
 
 
+def _encode_spec_field(field: Field, offset: int) -> bytes:
+    """Encode the field and the bit offset that an argument of a learn action reads or writes."""
+    return _u32(field.action_header) + _u16(offset)
+
+
 def _encode_spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
     field, offset, width = _bit_range(dst)
-    target = _u32(field.action_header) + _u16(offset)
+    target = _encode_spec_field(field, offset)
     if isinstance(src, int | Var):
         length = (width + 15) // 16 * 2  # A constant fills whole 16-bit words.
-        return (_u16(width | kind | _FROM_VALUE), *number(length, src, limit=(1 << width) - 1), target)
+        constant = number(length, src, limit=(1 << width) - 1)
+        return (_u16(width | kind | _FROM_VALUE), *constant, target)
     from_field, from_offset, from_width = _bit_range(src)
     if from_width != width:
         raise InternalError(
             f"a learn action cannot copy {from_width} bits of field '{src.name}' into {width} bits of "
             f"field '{dst.name}'"
         )
-    return (_u16(width | kind) + _u32(from_field.action_header) + _u16(from_offset) + target,)
+    source = _encode_spec_field(from_field, from_offset)
+    return (_u16(width | kind) + source + target,)
 
 
 def copy_spec(src: Target | int | Var, dst: Target) -> Spec:
@@ -547,7 +559,8 @@ def output_spec(src: Target) -> Spec:
     The port number is read from the field `src` of the current packet.
     """
     field, offset, width = _bit_range(src)
-    return Spec((_u16(width | _TO_OUTPUT) + _u32(field.action_header) + _u16(offset),), sets="output")
+    body = _u16(width | _TO_OUTPUT) + _encode_spec_field(field, offset)
+    return Spec((body,), sets="output")
 
 
 def _check_specs(table: Table, specs: Sequence[Spec]) -> None:
@@ -586,11 +599,12 @@ def learn(
     flags = _DELETE_LEARNED if delete_learned else 0
     timeouts_and_priority = (_u16(idle_timeout), *number(2, hard_timeout, limit=0xFFFF), _u16(priority))
     cookie_parts = number(8, cookie, limit=(1 << 64) - 1)
-    # The zeroes are padding and the unused timeouts for TCP FIN.
-    options: tuple[Part, ...] = (_u16(flags) + bytes([table.id, 0]) + _u16(0, 0),)
-    if limit:
-        # Only NXAST_LEARN2 has a limit. The zeroes say that no field receives the action's result.
-        options += (*number(4, limit, limit=0xFFFFFFFF), _u16(0, 0))
+    unused_fin_timeouts = _u16(0, 0)
+    options: tuple[Part, ...] = (_u16(flags) + bytes([table.id]) + bytes(1) + unused_fin_timeouts,)
+    if limit:  # Only NXAST_LEARN2 has a limit, and a field that can receive the action's result.
+        max_flows = number(4, limit, limit=0xFFFFFFFF)
+        no_result_field = _u16(0, 0)
+        options += (*max_flows, no_result_field)
     body = [part for spec in specs for part in spec.parts]
     subtype = _LEARN2 if limit else _LEARN
     parts = _encode_nicira(subtype, *timeouts_and_priority, *cookie_parts, *options, *body)

@@ -26,7 +26,8 @@ MAX_OPTIONS: Final = 64
 OF_ADDRESSES: Final = frozenset((*range(3, 12), 41, 42, 44, 45, 48, 49, 65, *range(69, 77)))
 """The numbers of the DHCP options whose value is a list of IPv4 addresses (RFC 2132)."""
 
-_ADDRESSES: Final = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}( *, *[0-9]{1,3}(\.[0-9]{1,3}){3})*")
+_IPV4: Final = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
+_IPV4_LIST: Final = re.compile(rf"{_IPV4}( *, *{_IPV4})*")
 _LABEL: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
 """Matches text that is safe in a dnsmasq configuration file: no quotes, '#' or line breaks."""
@@ -58,7 +59,7 @@ def _parse_option_number(value: Any) -> str:
 def _check_address_options(options: dict[str, str]) -> dict[str, str]:
     """Reject host names in DHCP options that need IP addresses, because dnsmasq omits such options."""
     for number, value in options.items():
-        if int(number) in OF_ADDRESSES and not _ADDRESSES.fullmatch(value):
+        if int(number) in OF_ADDRESSES and not _IPV4_LIST.fullmatch(value):
             raise ValueError(
                 f"DHCP option {number} needs IPv4 addresses separated by commas, but the value is '{value}'"
             )

@@ -271,14 +271,20 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Convert the keyword 'auto' in the `ip` list to a request for automatic IP addresses."""
+        """Convert the keyword 'auto' in the `ip` list to a request for automatic IP addresses.
+
+        The request is stored in `chosen`, which is None without 'auto', and empty until addresses are
+        assigned.
+        """
         if not isinstance(data, Mapping) or "ip" not in data:
             return data
         entries = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)
-        addresses = [entry for entry in entries if not is_auto(entry)]
-        if len(addresses) == len(entries):
+        declared = [entry for entry in entries if not is_auto(entry)]
+        has_auto = len(declared) < len(entries)
+        if not has_auto:
             return data
-        return {**data, "ip": addresses, "chosen": data.get("chosen") or ()}
+        already_assigned = data.get("chosen") or ()
+        return {**data, "ip": declared, "chosen": already_assigned}
 
     @property
     def enforced_acls(self) -> tuple[str, ...]:

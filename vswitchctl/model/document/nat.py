@@ -178,6 +178,7 @@ class Range(NamedTuple):
         if size.bit_count() == 1:  # The size is a power of two, so each address gets one bucket.
             return size
         next_power_of_two = 1 << size.bit_length()
+        # Some addresses get one bucket more than others, which matters less if each has several.
         return min(MAX_POOL, 4 * next_power_of_two)
 
     def paired_address(self, inside_address: int) -> int:
@@ -237,7 +238,8 @@ INSIDE_SOURCE_RULE = SOURCE_RULE + 2
 def rule_path(rule: int) -> str:
     """Convert the rule number in a flow's cookie to a path in the router's configuration.
 
-    Examples are 'forwards/2' for the second port forward and '3' for the third static route.
+    Examples are 'forwards/2' for the second port forward and '3' for the third static route. Source NAT
+    has no path, so the result is ''.
     """
     if rule >= SOURCE_RULE:
         return ""

@@ -49,7 +49,7 @@ class NodeDocument(BaseModel):
         data: dict[str, Any] = self.model_dump(mode="json", exclude_defaults=True)
         for interface in data["node"].get("interfaces", {}).values():
             chosen = interface.pop("chosen", None)
-            if chosen is not None:
+            if chosen is not None:  # The interface has `ip: auto`.
                 declared = [text for text in interface.get("ip", ()) if text not in chosen]
                 interface["ip"] = [*declared, "auto"]
         return data
@@ -81,6 +81,7 @@ def node_document(topology: Topology, name: str) -> NodeDocument | None:
 
 
 def links_at(topology: Topology, node: str) -> tuple[Link, ...]:
+    """Return the links that are attached to an interface of the node."""
     prefix = f"{node}:"
     return tuple(
         link for link in topology.links if link.ends[0].startswith(prefix) or link.ends[1].startswith(prefix)

@@ -391,6 +391,7 @@ _Devices = Annotated[
     Discriminator(_device_or_bond),
     AfterValidator(_unwrap_single_device),
 ]
+"""The name of one network device, or the names of the devices of a bond."""
 
 
 class Uplink(Placed):
@@ -551,9 +552,9 @@ Node = Annotated[
 
 
 def _index_node_kinds() -> dict[str, type[BaseModel]]:
-    union, _ = get_args(Node)
+    union_of_models, _discriminator = get_args(Node)
     models = {}
-    for model in get_args(union):
+    for model in get_args(union_of_models):
         (kind,) = get_args(model.model_fields["kind"].annotation)  # For example, `Literal["bridge"]`.
         models[kind] = model
     return models

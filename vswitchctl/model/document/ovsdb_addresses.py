@@ -16,12 +16,18 @@ Open vSwitch does not define a port for this purpose.
 """
 
 _ADDRESS_PATTERN = re.compile(
-    r"(?:(tcp|ssl):)?(?:\[([^]]+)\]|([^:]+)|([^][]+:[^][]*:[^][]*))(?::([0-9]{1,5}))?"
+    r"""
+    (?:(?P<protocol>tcp|ssl):)?
+    (?:
+        \[(?P<bracketed>[^]]+)\]
+        | (?P<ipv4>[^:]+)
+        | (?P<bare_ipv6>[^][]+:[^][]*:[^][]*)  # This has at least two colons and no brackets.
+    )
+    (?::(?P<port>[0-9]{1,5}))?
+    """,
+    re.VERBOSE,
 )
-"""Matches an OVSDB server address such as 'ssl:192.0.2.1:6643'. Protocol and port are optional.
-
-The groups are: protocol, bracketed IPv6 address, IPv4 address, bare IPv6 address, port.
-"""
+"""Matches an OVSDB server address such as 'ssl:192.0.2.1:6643'. Protocol and port are optional."""
 
 
 class ServerAddress(NamedTuple):
@@ -56,8 +62,10 @@ def parse_server_address(text: str) -> ServerAddress:
     Host names are rejected, because DNS would then control which server is contacted.
     """
     match = _ADDRESS_PATTERN.fullmatch(text)
-    protocol, bracketed, ipv4_text, _, port = match.groups() if match is not None else (None,) * 5
-    address = bracketed or ipv4_text
+    parts = match.groupdict() if match else {}
+    protocol = parts.get("protocol")
+    address = parts.get("bracketed") or parts.get("ipv4")
+    port = parts.get("port")
     if not protocol or not address or not port or not 0 < int(port) < 65536:
         raise ValueError(
             "write the address as ssl:ADDRESS:PORT, for example ssl:198.51.100.7:6640 or "
@@ -72,18 +80,8 @@ def member_address(text: str) -> ServerAddress:
     '192.0.2.1' is short for 'ssl:192.0.2.1:6643'. Host names are not allowed, because all members share the
     stored address.
     """
-    match = _ADDRESS_PATTERN.fullmatch(text)
     try:
-        if match is None:
-            raise ValueError
-        protocol, bracketed, ipv4_text, ipv6_text, port = match.groups()
-        server = ServerAddress(
-            cast(Literal["tcp", "ssl"], protocol or "ssl"),
-            ip_address(bracketed or ipv4_text or ipv6_text),
-            int(port or MEMBER_PORT),
-        )
-        if not 0 < server.port < 65536 or server.address.is_unspecified or server.address.is_multicast:
-            raise ValueError
+        server = _parse_member_address(text)
     except ValueError as error:
         raise UserError(
             f"'{text}' is not a valid address for a cluster member",
@@ -93,16 +91,31 @@ def member_address(text: str) -> ServerAddress:
     return server
 
 
+def _parse_member_address(text: str) -> ServerAddress:
+    """Parse an address whose protocol and port are optional, or raise ValueError if it is invalid."""
+    match = _ADDRESS_PATTERN.fullmatch(text)
+    if match is None:
+        raise ValueError
+    server = ServerAddress(
+        protocol=cast(Literal["tcp", "ssl"], match["protocol"] or "ssl"),
+        address=ip_address(match["bracketed"] or match["ipv4"] or match["bare_ipv6"]),
+        port=int(match["port"] or MEMBER_PORT),
+    )
+    if not 0 < server.port < 65536 or server.address.is_unspecified or server.address.is_multicast:
+        raise ValueError
+    return server
+
+
 def check_private_way(remote: str) -> None:
     """Raise UserError if a connection to the OVSDB address would leave this host without TLS."""
-    address = re.fullmatch(r"tcp:(?:\[([^]]+)\]|([^:]+)):[0-9]+", remote)
-    if address is None:
+    match = re.fullmatch(r"tcp:(?:\[(?P<bracketed>[^]]+)\]|(?P<plain>[^:]+)):[0-9]+", remote)
+    if match is None:
         return
     try:
-        local = ip_address(address[1] or address[2]).is_loopback
+        is_loopback = ip_address(match["bracketed"] or match["plain"]).is_loopback
     except ValueError:
-        local = False
-    if not local:
+        is_loopback = False
+    if not is_loopback:
         raise UserError(
             f"a connection to {remote} would send unencrypted data over the network",
             f"write ssl:{remote.removeprefix('tcp:')}",

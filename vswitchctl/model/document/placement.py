@@ -86,6 +86,10 @@ class _LinkedNodes(NamedTuple):
 
 @derived_index("links")
 def _linked_nodes(_: Topology, appended: Appended[_LinkedNodes]) -> _LinkedNodes:
+    """Index the links of a topology. Callers pass only the topology, and the decorator adds `appended`.
+
+    `appended.earlier` is the cached index of the first links, if any. `appended.entries` has the other links.
+    """
     earlier = appended.earlier or _LinkedNodes([], {})
     # Take 'node' from each 'node:interface'. `split_end` is too slow for all links of a large topology.
     pairs = [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0]) for link in appended.entries]
@@ -102,8 +106,11 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
     infrastructure = index_nodes(topology).infrastructure
     node_hosts = {}
     for name, node in topology.nodes.items():
-        # A node that is not infrastructure is a VM or namespace, so skip the slow checks of its type.
-        place = _declared_location(node, only_host) if name in infrastructure else node.host  # type: ignore[union-attr]  # VMs and namespaces have a host.
+        if name in infrastructure:  # noqa: SIM108
+            place = _declared_location(node, only_host)
+        else:
+            # The node is a VM or namespace, so the slow checks of its type are not needed.
+            place = node.host  # type: ignore[union-attr]
         if place is not None:
             node_hosts[name] = place
     # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
@@ -164,7 +171,8 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 def is_here(place: str | None, host: str, home: str) -> bool:
     """Check whether a node's location, `place`, is the given host.
 
-    An empty location defaults to `home`. If both are empty, every host matches.
+    None means that the node has no single host. The empty location `HOME` stands for the host `home`. If
+    `home` is also empty, every host matches.
     """
     if place is None:
         return False
@@ -225,6 +233,7 @@ def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
         kind = tunnel_kind(topology, link, places)
         if not kind:
             continue
+        # Look at the link from both sides. Only a bridge has a tunnel end, so an overlay's side yields none.
         for end, peer in link.ways:
             peer_node = topology.nodes.get(peer)
             if isinstance(peer_node, Overlay):

@@ -58,7 +58,7 @@ def _split_number_and_unit(value: str, units: Mapping[str, int]) -> tuple[str, s
         raise ValueError("a rate must be a number with a unit, e.g. 100mbit")
     number, written = match.groups()
     unit = written.lower()
-    is_size = "byte" in units
+    is_size = "byte" in units  # A burst size can be given in bytes, but a rate cannot.
     if not unit:
         raise ValueError(f"the value has no unit; write {_suggest_units(number, is_size)}")
     if unit in ("k", "m", "g", "t") and not is_size:
@@ -78,8 +78,9 @@ def _unit_error(number: str, written: str, unit: str, units: Mapping[str, int]) 
         return ValueError(f"unknown unit '{written}'; use one of these units: {', '.join(units)}")
     prefix = ambiguous["prefix"]
     as_bits = f"{number}{prefix}bit"
+    is_size = "byte" in units
     # A rate has no unit for bytes, so its suggestion is converted to bits.
-    as_bytes = f"{number}{prefix}byte" if "byte" in units else f"{float(number) * 8:.15g}{prefix}bit"
+    as_bytes = f"{number}{prefix}byte" if is_size else f"{float(number) * 8:.15g}{prefix}bit"
     return ValueError(
         f"the unit '{written}' is ambiguous, because some tools read the unit as bits, and others such "
         f"as tc(8) read the unit as bytes; write {as_bits} for bits, or {as_bytes} for bytes"
@@ -139,7 +140,8 @@ def _parse_rate(value: Any) -> str:
 def _parse_burst(value: Any) -> str:
     if burst_bits(_text(value)) > MAX_METER_VALUE * 1000:
         raise ValueError("a burst can be at most 4294967295kbit; write a smaller value")
-    return "".join(_split_number_and_unit(_text(value), _BITS | _BYTES))
+    number, unit = _split_number_and_unit(_text(value), _BITS | _BYTES)
+    return number + unit
 
 
 def _parse_packet_rate(value: Any) -> int:

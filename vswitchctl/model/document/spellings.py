@@ -52,7 +52,7 @@ def as_numbers(text: str) -> tuple[int, int] | None:
     """
     address, _, length = text.partition("/")
     family = AF_INET6 if ":" in address else AF_INET
-    host_mask = _HOST_MASKS[family].get(length)
+    host_mask = _HOST_MASKS[family].get(length)  # This is None if the prefix length is missing or invalid.
     if host_mask is None or (family == AF_INET6 and "." in address):
         return None
     try:
@@ -124,7 +124,9 @@ def route_target(value: str, info: ValidationInfo) -> str:
     """
     text = value.strip()
     defaults = {"default": "0.0.0.0/0", "0.0.0.0": "0.0.0.0/0", "::": "::/0"}  # noqa: S104
-    return defaults.get(text.lower()) or subnet(text, info)
+    if text.lower() in defaults:
+        return defaults[text.lower()]
+    return subnet(text, info)
 
 
 def is_auto(value: Any) -> bool:
@@ -203,7 +205,7 @@ def _lower(value: Any) -> Any:
 
 def _one_or_many(value: Any) -> Any:
     """Wrap a single value in a tuple, so that users can omit the brackets of a one-item list."""
-    if isinstance(value, bool):
+    if isinstance(value, bool):  # A boolean is not wrapped, although it is an instance of `int`.
         return value
     return (value,) if isinstance(value, str | int | float | Mapping | BaseModel) else value
 

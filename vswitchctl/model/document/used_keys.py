@@ -21,7 +21,7 @@ def required_releases(part: object) -> dict[Release, set[str]]:
     The result maps each release to the YAML keys that require it.
     """
     releases: dict[Release, set[str]] = {}
-    for release, name in _find_releases(_unpack([part])):
+    for release, name in _find_releases(_flatten([part])):
         releases.setdefault(release, set()).add(name)
     return releases
 
@@ -36,27 +36,34 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
             continue
         instances = [entity for entity in entities if type(entity) is model]
         for declared in _keys_leading_to(model, "since"):
-            default = declared.default
-            options = declared.options
-            values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
-            items = _unpack(values) if declared.containers else values
-            if options.since is not None:
-                if options.since_if:
-                    needs_release = any(map(options.since_if, items))
-                else:
-                    needs_release = any(value != default for value in values)
-                if needs_release:
-                    yield options.since, declared.name
-            if declared.models:
-                yield from _find_releases(items)
+            yield from _find_releases_of_key(declared, instances)
 
 
-def _unpack(values: Iterable[Any]) -> list[Any]:
+def _find_releases_of_key(declared: DeclaredKey, instances: list[Any]) -> Iterator[tuple[Release, str]]:
+    """Yield (release, YAML key) for one key of the given objects, and for the keys nested in it."""
+    default = declared.default
+    options = declared.options
+    # The test of identity quickly skips unset keys. A remaining value can still be equal to the default.
+    values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
+    # If the key holds a tuple or a dictionary, the items are its elements.
+    items = _flatten(values) if declared.containers else values
+    if options.since is not None:
+        if options.since_if:
+            needs_release = any(map(options.since_if, items))
+        else:
+            needs_release = any(value != default for value in values)
+        if needs_release:
+            yield options.since, declared.name
+    if declared.models:
+        yield from _find_releases(items)
+
+
+def _flatten(values: Iterable[Any]) -> list[Any]:
     """Flatten nested tuples and dictionaries into one list of their values."""
     items = []
     for value in values:
         if isinstance(value, (dict, tuple)):
-            items += _unpack(value.values() if isinstance(value, dict) else value)
+            items += _flatten(value.values() if isinstance(value, dict) else value)
         else:
             items.append(value)
     return items

@@ -39,11 +39,11 @@ def name_number(pattern: str) -> int:
     """Return the 31-bit number that stands for a name of a rule in flows and connection labels."""
     digest = blake2b(pattern.encode(), digest_size=4).digest()
     number = int.from_bytes(digest, "big") >> 1
-    return number or 1  # In a label, 0 means that there is no name.
+    return number or 1  # In a connection's ct_label, 0 means that there is no name.
 
 
 def number_in_label(label: int) -> int:
-    """Return the number of the name through which a connection was opened, or 0."""
+    """Read from a ct_label the number of the name through which the connection was opened, or 0."""
     return label & 0x7FFFFFFF
 
 
@@ -75,7 +75,9 @@ class ClosedAddresses:
     def __contains__(self, text: str) -> bool:
         address = ip_address(text)
         # Only the last subnet that begins at or before the address can contain it.
-        index = bisect_right(self._ranges, (address.version, int(address) + 1))
+        # This pair sorts after all such subnets, and before those that begin at the next address.
+        next_address = (address.version, int(address) + 1)
+        index = bisect_right(self._ranges, next_address)
         if index == 0:
             return False
         version, _, last = self._ranges[index - 1]

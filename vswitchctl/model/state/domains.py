@@ -220,8 +220,10 @@ class VmAdmission:
     def refusal(self, vif: Vif, *, is_assigned_here: bool) -> str:
         """Return the reason why a running NIC must stay unplugged, or '' if the NIC may be plugged."""
         if not is_assigned_here:
-            is_copy = vif.unplugged or vif.vm in self.conflicts
-            return "the NIC is unplugged, because the VM belongs to another host" if is_copy else ""
+            may_be_second_copy = vif.unplugged or vif.vm in self.conflicts
+            return (
+                "the NIC is unplugged, because the VM belongs to another host" if may_be_second_copy else ""
+            )
         if self.admits(vif):
             return ""
         evidence = self.conflicts.get(vif.vm, "this host is checking whether the VM runs on another host")
@@ -287,7 +289,8 @@ class VmFacts:
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}
         unread = {name: reason for name, reason in self.unread.items() if name in domains}
         # The names are needed only to explain why a VM is missing.
-        names = {} if domains <= self.domains else self.names
+        all_exist = domains <= self.domains
+        names = {} if all_exist else self.names
         return VmFacts(
             vifs=vifs,
             domains=self.domains & domains,

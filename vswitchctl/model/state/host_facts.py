@@ -18,6 +18,9 @@ from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import Foreign, Owner
 from vswitchctl.model.views.database import ClusterView
 
+_SizeAndLimit = tuple[int, int]
+_ProblemAndLogFile = tuple[str, str]
+
 
 @dataclass(frozen=True, slots=True)
 class BridgeFact:
@@ -73,7 +76,7 @@ class SwitchFacts:
     managers: tuple[str, ...] = ()
     ovn: str = ""
     bridges: tuple[BridgeFact, ...] = ()
-    connections: tuple[int, int] | None = None
+    connections: _SizeAndLimit | None = None
     mirrors: tuple[MirrorFact, ...] = ()
     replaced_file: str = ""
 
@@ -161,12 +164,15 @@ class KernelFacts:
     now: float = 0.0
     built: float = 0.0
     sysctls: Mapping[str, str] = field(default_factory=dict)
-    connections: tuple[int, int] | None = None
+    connections: _SizeAndLimit | None = None
     missing_helper_modules: frozenset[str] = frozenset()
 
 
 Device = tuple[str, str]
-"""A network device as (namespace, device name). An empty namespace is the daemon's own namespace."""
+"""A network device as (namespace, device name). An empty namespace is the daemon's own namespace.
+
+This pair only identifies a device. `HostDevice` describes the state of a device.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +214,7 @@ class HostFacts:
     - `echoes` holds the result of pinging each tunnel peer, by address.
     - `devices` holds the network devices that vswitchctl did not create.
     - `queued` says for each device whether its configured QoS queues exist in the kernel.
-    - `restarts` holds (problem, log file) for each process that keeps crashing.
+    - `restarts` maps the name of each process that keeps crashing to its problem and its log file.
     - `unsupervised` is true if vswitchctl's processes would not be restarted after a crash.
     - `absent` holds the configured listen addresses that are missing on the host, by setting name.
     - `services` holds the error of each network's DHCP service, or '' if the service runs.
@@ -231,7 +237,7 @@ class HostFacts:
     nics: Mapping[VifKey, int] = field(default_factory=dict)
     devices: Mapping[str, HostDevice] = field(default_factory=dict)
     queued: Mapping[str, bool] = field(default_factory=dict)
-    restarts: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    restarts: Mapping[str, _ProblemAndLogFile] = field(default_factory=dict)
     unsupervised: bool = False
     absent: Mapping[str, str] = field(default_factory=dict)
     bonds: Mapping[Owner, BondState] = field(default_factory=dict)

@@ -21,7 +21,7 @@ from vswitchctl.model.document.placement import (
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end, split_source
 from vswitchctl.model.state.reservations import Reservation
-from vswitchctl.model.topology import Group, Link, Topology, link_name
+from vswitchctl.model.topology import Group, Link, Node, Topology, link_name
 
 Acls = Mapping[str, Sequence[Rule]]
 
@@ -67,6 +67,7 @@ class Stored:
     former_bridges: frozenset[tuple[str, str]] = frozenset()
     """A pair (interface, bridge) for each migrated interface."""
     places: Places = field(default_factory=dict)
+    """The sequence numbers of each ACL's rules. They are unrelated to the placement of nodes on hosts."""
     moves: tuple[Move, ...] = ()
     joined_nics: tuple[JoinedNic, ...] = ()
     refused_nics: Mapping[EntityId, NicRefusal] = field(default_factory=dict)
@@ -111,13 +112,16 @@ class Stored:
 
 def nodes_at(stored: Stored, host: str) -> frozenset[str]:
     """Return the names of the topology's nodes that are on the given host."""
-    places = placement(stored.topology)
-    local_places = {place for place in set(places.values()) if is_here(place, host, stored.home)}
-    return frozenset([name for name, place in places.items() if place in local_places])
+    node_hosts = placement(stored.topology)
+    local_hosts = {place for place in set(node_hosts.values()) if is_here(place, host, stored.home)}
+    return frozenset([name for name, place in node_hosts.items() if place in local_hosts])
 
 
 def zone_entity(user: str) -> EntityId:
-    """Return the entity, such as 'interfaces/web:eth0', that a key of `Stored.zones` stands for."""
+    """Return the entity, such as 'interfaces/web:eth0', that uses a conntrack zone.
+
+    `user` is a key of `Stored.zones`: either an interface such as 'web:eth0', or 'routers/NAME'.
+    """
     return EntityId(user) if Section.ROUTERS.has(user) else Section.INTERFACES.id(user)
 
 
@@ -134,21 +138,30 @@ def _group_by_daemon(topology: Topology) -> Mapping[str, _DaemonPart]:
     for name, host in hosts.items():
         groups[host].nodes.append(name)
     for link in topology.links:
-        for host in {hosts[node] for node, _ in map(split_end, link.ends) if node in hosts}:
+        hosts_of_link = {hosts[end.node] for end in map(split_end, link.ends) if end.node in hosts}
+        for host in hosts_of_link:
             groups[host].links.append(link)
     return dict(groups)
 
 
-def entities_at(stored: Stored, host: str) -> frozenset[str]:
-    """Return the names of the topology's objects on the given host, such as 'nodes/web1'."""
+def _nodes_and_links_at(stored: Stored, host: str) -> tuple[dict[str, Node], list[Link]]:
+    """Return the nodes that the host's daemon configures, and the links of these nodes."""
     topology = stored.topology
-    nodes = {}
+    nodes: dict[str, Node] = {}
     links: list[Link] = []
     for place, part in _group_by_daemon(topology).items():
         if is_here(place, host, stored.home):
             nodes.update({name: topology.nodes[name] for name in part.nodes})
             links += part.links
-    interfaces = topology.model_copy(update={"nodes": nodes}).endpoints()
+    return nodes, links
+
+
+def entities_at(stored: Stored, host: str) -> frozenset[str]:
+    """Return the names of the topology's objects on the given host, such as 'nodes/web1'."""
+    topology = stored.topology
+    nodes, links = _nodes_and_links_at(stored, host)
+    local_topology = topology.model_copy(update={"nodes": nodes})
+    interfaces = local_topology.endpoints()
     networks = {interface.network for interface in interfaces.values()}
     for node in nodes.values():
         network = getattr(node, "network", None)  # For example, an uplink can carry a single network.

@@ -111,10 +111,11 @@ def effective(members: Iterable[JoinedNic]) -> list[JoinedNic]:
 
     If several hosts have recorded the same NIC, the oldest record wins.
     """
-    earliest_reports: dict[tuple[str, str], JoinedNic] = {}
-    for member in sorted(members, key=lambda report: (report.since, report.host, report.domain, report.mac)):
-        earliest_reports.setdefault((member.domain, member.mac), member)
-    return list(earliest_reports.values())
+    oldest_first = sorted(members, key=lambda record: (record.since, record.host, record.domain, record.mac))
+    oldest_by_nic: dict[tuple[str, str], JoinedNic] = {}
+    for record in oldest_first:
+        oldest_by_nic.setdefault((record.domain, record.mac), record)
+    return list(oldest_by_nic.values())
 
 
 class RefusedClaim(NamedTuple):
@@ -173,7 +174,7 @@ def libvirt_names(topology: Topology) -> Mapping[str, str]:
 
 def libvirt_name(name: str, network: Network) -> str:
     """Return a network's name in libvirt. With `libvirt: true`, it is the same as in the topology."""
-    if network.libvirt in (None, OWN_NAME):
+    if network.libvirt in (None, OWN_NAME):  # `OWN_NAME` is the stored form of `libvirt: true`.
         return name
     return network.libvirt
 

@@ -44,11 +44,13 @@ ROOT = ""
 """The network namespace that the daemon runs in."""
 
 OWN_NAMESPACE = "/run/netns/{} is the host's own network namespace, which only a 'host-port' node may connect"
+"""The error message for an external namespace that is the host's own. Format it with the name."""
+
 LINKED_NAMESPACE = (
     "/run/netns/{0} is a symbolic link, whose target can change unnoticed. Replace it by running: "
     "ip netns attach {0} PID"
 )
-"""The reasons why a name in /run/netns cannot be an external namespace."""
+"""The error message for an external namespace that is a symbolic link. Format it with the name."""
 
 
 def whole_topology(name: str) -> Owner:
@@ -310,6 +312,8 @@ class TunnelSpec(NamedTuple):
 class BondSpec(NamedTuple):
     """The settings of an Open vSwitch bond. `lacp` is 'active', 'passive' or 'off'.
 
+    In the observed state, `lacp` is empty if the bond's LACP settings are incomplete.
+
     See "Bonding Configuration" in ovs-vswitchd.conf.db(5).
     """
 
@@ -320,7 +324,8 @@ class BondSpec(NamedTuple):
     def __str__(self) -> str:
         """Describe the bond for plans and drift reports, as in 'eth1 + eth2, balance-tcp, LACP active'."""
         lacp = "" if self.lacp == "off" else f"LACP {self.lacp or 'altered'}"
-        return ", ".join(filter(None, (" + ".join(self.members), self.mode, lacp)))
+        members = " + ".join(self.members)
+        return ", ".join(text for text in (members, self.mode, lacp) if text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -478,8 +483,8 @@ class ObservedOvs:
     - `names` maps every bridge and port name to its topology object, or to None.
     - `foreign` lists other programs' bridges, and the ports that they added to vswitchctl's bridges.
     - `foreign_ports` gives the bridge and VLAN of other programs' ports, such as 'br0 tag=5'.
-    - `down` contains the ports that have no link or whose BFD session is down. A port's value is true if the
-      port has ever worked since ovs-vswitchd added it.
+    - `down` has an entry for each port that has no link or whose BFD session is down. The value says whether
+      the port has worked at any time since ovs-vswitchd added it.
     - `heard` holds, for each port that receives heartbeats, the IDs of the sending hosts.
     """
 
@@ -553,6 +558,10 @@ class AnsweredGateway(NamedTuple):
     is_leaving: bool = False
 
 
+_TopologyLink = tuple[str, str, str]
+"""A link as (topology name, first end, second end). The two ends are sorted by name."""
+
+
 @dataclass(frozen=True, slots=True)
 class DesiredState:
     """The complete network configuration that a host should have.
@@ -563,12 +572,11 @@ class DesiredState:
     - `meters` holds the encoded OpenFlow meters, by bridge and meter ID.
     - `meter_owners` holds the topology object of each meter.
     - `remarks` describes conditions that `vswitchctl apply` does not wait for, such as a stopped VM.
-    - `tunnels` maps each tunnel port to (topology, bridge, bridge). The bridge names are sorted.
+    - `tunnels` maps each tunnel port to the link between the tunnel's two bridges.
     - `ends` lists the underlay addresses and routes that each topology's tunnels need.
     - `uplinks` contains the uplink devices on the kernel datapath.
     - `answered` contains the gateway addresses that this host currently serves on physical LANs.
-    - `lan_uplinks` describes the uplink ports on LANs that connect several hosts. Each value is the topology
-      name, followed by the bridge and uplink names in sorted order.
+    - `lan_uplinks` maps each uplink port on a LAN with several hosts to the link between bridge and uplink.
     - `services` maps each namespace to the DHCP and DNS service that runs in it.
     - `faults` holds the error of each topology that does not compile.
     - `next_hop_probes` lists the next hops whose reachability this host monitors.
@@ -583,11 +591,11 @@ class DesiredState:
     meters: dict[str, dict[int, bytes]] = field(default_factory=dict)
     meter_owners: dict[tuple[str, int], Owner] = field(default_factory=dict)
     remarks: dict[Owner, Remark] = field(default_factory=dict)
-    tunnels: dict[PortKey, tuple[str, str, str]] = field(default_factory=dict)
+    tunnels: dict[PortKey, _TopologyLink] = field(default_factory=dict)
     ends: tuple[TunnelEnds, ...] = ()
     uplinks: frozenset[str] = frozenset()
     answered: frozenset[AnsweredGateway] = frozenset()
-    lan_uplinks: dict[PortKey, tuple[str, str, str]] = field(default_factory=dict)
+    lan_uplinks: dict[PortKey, _TopologyLink] = field(default_factory=dict)
     services: Mapping[str, ServiceSpec] = field(default_factory=dict)
     faults: Mapping[str, str] = field(default_factory=dict)
     next_hop_probes: tuple[NextHopProbe, ...] = ()

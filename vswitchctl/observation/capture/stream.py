@@ -54,7 +54,9 @@ class CaptureStream:
                 self.dropped += len(records)
                 self.warn("packets are missing, because the client reads them more slowly than they arrive")
                 return
-            records = records if self._packet_limit is None else records[: self._packet_limit - self.packets]
+            if self._packet_limit is not None:
+                remaining = self._packet_limit - self.packets
+                records = records[:remaining]
             self._pcap += b"".join(records)
             self.packets += len(records)
             if self.packets == self._packet_limit:
@@ -64,7 +66,8 @@ class CaptureStream:
     def add_drops(self, count: int) -> None:
         """Count packets that a host has lost."""
         with self._changed:
-            # The first packets always fit into the ring buffer, so a short capture has lost only later ones.
+            # The first MIN_RING_PACKETS packets always fit into the ring buffer. If the capture needed no
+            # more than these, the lost packets came after its end and do not count.
             is_short_and_finished = self.packets == self._packet_limit and self.packets <= MIN_RING_PACKETS
             if count and not is_short_and_finished:
                 self.dropped += count
@@ -73,7 +76,10 @@ class CaptureStream:
     def set_capturing(self, host: str, is_capturing: bool) -> None:
         """Record whether tcpdump is running on a host."""
         with self._changed:
-            self.hosts = self.hosts | {host} if is_capturing else self.hosts - {host}
+            if is_capturing:
+                self.hosts |= {host}
+            else:
+                self.hosts -= {host}
 
     def note(self, message: str) -> None:
         """Report an event that has not caused a loss of packets."""
@@ -97,7 +103,8 @@ class CaptureStream:
         with self._changed:
             self._is_done = True
             self._error = error
-            self.is_complete &= not error
+            if error:
+                self.is_complete = False
             self._changed.notify_all()
 
     def close(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES, vm_facts
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
@@ -12,7 +13,7 @@ from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
 from vswitchctl.model.identifiers import split_end, split_qualified_name
-from vswitchctl.model.state.domains import VifKey
+from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move
 from vswitchctl.reconcile.handle import LoopHandle
@@ -31,6 +32,7 @@ class Target:
     destinations: tuple[str, ...]
     """The other hosts to which the interface can migrate."""
     nic: VifKey | None = None
+    """The NIC of a VM, or None for the interface of a namespace."""
     vlan: int = 0
     """The tag of a VM's VLAN interface, which shares the TAP device of its NIC."""
     veths: tuple[str, ...] = ()
@@ -45,26 +47,39 @@ class Target:
     def find_device_names(self, loop: LoopHandle) -> tuple[str, ...]:
         """Return the possible devices on this host. Raise UserError if the NIC has no TAP device."""
         if self.nic is None or loop.domains is None:
-            return self.veths
+            return self.veths  # A VM has no veth devices, so its result is empty without libvirt.
         observed = loop.domains.read()
         last_pass = loop.snapshot().last_pass
         vms = [vm for vm in observed.domains if self.nic.domain in (vm.name, vm.uuid)]
-        mac = self.nic.mac
-        nics = []
-        for vm in vms:
-            # `silent` lists the libvirt URIs that do not reply, so their data may be outdated.
-            if vm.active and vm.uri not in observed.silent:
-                nics += [nic for nic in vm.interfaces if nic.mac == mac]
-        if nics and nics[0].type not in TAP_INTERFACE_TYPES:
+        live_nics = _find_live_nics(observed, vms, self.nic.mac)
+        if live_nics and live_nics[0].type not in TAP_INTERFACE_TYPES:
             raise UserError(
-                f"cannot capture '{self.name}', because a NIC of type '{nics[0].type}' has no TAP device",
+                f"cannot capture '{self.name}', because a NIC of type '{live_nics[0].type}' has no TAP "
+                "device",
                 "run tcpdump inside the VM",
             )
-        is_unknown = not nics and (observed.silent or any(vm.unread for vm in vms))
+        is_unknown = not live_nics and (observed.silent or any(vm.unread for vm in vms))
         if is_unknown and last_pass.netlink and last_pass.ovs:
             # While libvirt does not reply, the ownership marks identify the TAP device.
-            return (vm_facts(observed, last_pass.netlink, last_pass.ovs).vif(self.nic).device,)
-        return tuple(nic.device for nic in nics)
+            facts = vm_facts(observed, last_pass.netlink, last_pass.ovs)
+            return (facts.vif(self.nic).device,)
+        return tuple(nic.device for nic in live_nics)
+
+
+def _find_live_nics(observed: ObservedDomains, vms: list[Domain], mac: str) -> list[DomainInterface]:
+    """Return the NICs with the MAC address in those of the VMs that are known to be active."""
+    nics = []
+    for vm in vms:
+        # `silent` lists the libvirt URIs that do not reply, so their data may be outdated.
+        if vm.active and vm.uri not in observed.silent:
+            nics += [nic for nic in vm.interfaces if nic.mac == mac]
+    return nics
+
+
+class _FoundInterface(NamedTuple):
+    stored: Stored
+    end: str
+    """The name of the interface within its topology, such as 'web1:eth0'."""
 
 
 def find_target(intent: Intent, text: str, local_host: str) -> Target:
@@ -81,7 +96,7 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
         nic = VifKey(node.domain, nic_of(interface))
         return Target(name, host, destinations, nic=nic, vlan=tag_of(interface))
     bridges = {key for key, other in topology.nodes.items() if type(other) in (Bridge, LinuxBridge)}
-    peers = (peer for local_end, peer, _ in links_of(topology, node_name) if local_end == end)
+    peers = (peer for local_end, peer, _link in links_of(topology, node_name) if local_end == end)
     if bridges.isdisjoint(peers):
         raise UserError(
             f"cannot capture '{name}', because the interface is not linked to a bridge",
@@ -92,21 +107,22 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
     return Target(name, host, destinations, veths=tuple(veths))
 
 
-def _find_interface(intent: Intent, text: str) -> tuple[Stored, str]:
+def _find_interface(intent: Intent, text: str) -> _FoundInterface:
+    """Return the only interface that the user's text names."""
     matches = vm_endpoints(intent, text) or _match_declared_interfaces(intent, text)
     if not matches:
         raise unknown_vm(intent, text) or _unknown_endpoint(intent, text)
-    by_name = {f"{stored.topology.name}/{end}": (stored, end) for stored, end in matches}
+    by_full_name = {f"{stored.topology.name}/{end}": _FoundInterface(stored, end) for stored, end in matches}
     choices = []
-    for name, (stored, end) in by_name.items():
-        node = stored.topology.nodes[split_end(end).node]
+    for full_name, found in by_full_name.items():
+        node = found.stored.topology.nodes[split_end(found.end).node]
         # The capture of a VM's NIC includes the packets of the NIC's VLAN interfaces.
-        is_included_in_nic = type(node) is Vm and carrier_of(name) in by_name
+        is_included_in_nic = type(node) is Vm and carrier_of(full_name) in by_full_name
         if not is_included_in_nic:
-            choices.append(name)
+            choices.append(full_name)
     if len(choices) > 1:
         raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")
-    return by_name[choices[0]]
+    return by_full_name[choices[0]]
 
 
 def _unknown_endpoint(intent: Intent, text: str) -> NotFound:

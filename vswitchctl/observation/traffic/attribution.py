@@ -39,9 +39,15 @@ class _PacketHeaders(NamedTuple):
 
 def _parse_headers(packet: str) -> _PacketHeaders:
     """Parse a text such as 'tcp,nw_src=10.1.0.11,nw_dst=10.1.0.0/24,tp_dst=80', without masked values."""
-    fields = [field.partition("=") for field in packet.split(",")]
-    exact = {name: value for name, _, value in fields if value and "/" not in value}
-    keyword = next((name for name, _, value in fields if not value), "")  # 'tcp' in the example.
+    keywords = []  # These are the fields without a value, such as 'tcp'.
+    exact = {}
+    for field in packet.split(","):
+        name, _, value = field.partition("=")
+        if not value:
+            keywords.append(name)
+        elif "/" not in value:
+            exact[name] = value
+    keyword = keywords[0] if keywords else ""
     protocol = exact.get("nw_proto") or _IPV6_PROTOCOLS.get(keyword, keyword)
     return _PacketHeaders(
         protocol=protocol,
@@ -100,6 +106,7 @@ class Attribution:
         inbound = _is_inbound(connection)
         peer_address = original.source if inbound else original.destination
         peer = self._find_peer(end, peer_address)
+        # These are fields of `ObservedTraffic`. `_find_rule` can replace the verdict with 'audited'.
         decision: dict[str, Any] = {"verdict": "allowed"}
         if connection.router:
             decision["reason"] = f"translated by router {connection.router}"
@@ -129,8 +136,10 @@ class Attribution:
             return {"reason": f"the ACLs have no {direction}bound rules"}
         # For ICMP, the rule lookup takes the type in place of the port.
         port = ECHO[version] if protocol in (ICMP, ICMPV6) else (original.destination_port or 0)
-        bits = self._rulings.link_local_bits(interface.network, peer_address)
-        entry = self._rulings.find_rule(interface.acls, direction, peer_address, protocol, port, bits)
+        link_local_bits = self._rulings.link_local_bits(interface.network, peer_address)
+        entry = self._rulings.find_rule(
+            interface.acls, direction, peer_address, protocol, port, link_local_bits
+        )
         # Without a matching rule, point to the start of the first ACL.
         acl = entry.acl if entry else interface.acls[0]
         number = entry.number if entry else 0
@@ -154,18 +163,27 @@ class Attribution:
             source = ""  # The packet entered through a port that is not an interface, such as a tunnel.
         to = drop.interface if direction == "in" else self._find_peer(source, headers.destination)
         node = self._topology.nodes.get(split_end(source or to).node)
+        tenant = getattr(node, "tenant", drop.tenant)
+        source = source or self._find_peer(to, headers.source)
+        port = int(headers.port, 0) if headers.port else None  # Base 0 also accepts hexadecimal text.
         return ObservedTraffic(
-            topology=drop.topology, generation=self._stored.generation,
-            tenant=getattr(node, "tenant", drop.tenant),
-            source=source or self._find_peer(to, headers.source), source_address=headers.source,
-            to=to, to_address=headers.destination,
-            protocol=headers.protocol, port=int(headers.port, 0) if headers.port else None,
+            topology=drop.topology,
+            generation=self._stored.generation,
+            tenant=tenant,
+            source=source,
+            source_address=headers.source,
+            to=to,
+            to_address=headers.destination,
+            protocol=headers.protocol,
+            port=port,
             verdict=drop.verdict if drop.verdict in ("blocked", "rejected") else "dropped",
-            interface=drop.interface if direction else "", direction=direction or "",
+            interface=drop.interface if direction else "",
+            direction=direction or "",
             **self._explain_drop(drop),
-        )  # fmt: skip
+        )
 
     def _explain_drop(self, drop: DroppedPacket) -> dict[str, Any]:
+        # `drop.entity` begins with the topology, as in 'lab/acls/web'. This step leaves 'acls/web'.
         entity = split_entity(drop.entity).name
         if Section.ACLS.has(entity) and drop.rule:
             return {"acl": Section.ACLS.name_of(entity), "rule": drop.rule, "line": drop.source}
