@@ -338,8 +338,8 @@ class Settings(BaseModel):
     @classmethod
     def _check_intent_remote(cls, remote: str) -> str:
         try:
-            for one in remote.split(","):
-                check_private_way(one)
+            for address in remote.split(","):
+                check_private_way(address)
         except UserError as error:
             raise ValueError(str(error)) from error
         return remote
@@ -415,22 +415,23 @@ class Settings(BaseModel):
         For example, the default socket path must follow `run_dir`.
         """
         names = {f"{PREFIX}{name.upper()}": name for name in type(self).model_fields}
-        given: dict[str, Any] = {
+        from_environment: dict[str, Any] = {
             names[key]: text for key, text in environment.items() if key in names and text
         }
-        other = type(self)(**given)
-        data = {name: getattr(other, name) for name in names.values()}
-        chosen = {
-            name: data[name]
+        other = type(self)(**from_environment)
+        other_values = {name: getattr(other, name) for name in names.values()}
+        explicit = {
+            name: other_values[name]
             for name, field in type(self).model_fields.items()
-            if data[name] != field.get_default(call_default_factory=True, validated_data=data)
+            if other_values[name] != field.get_default(call_default_factory=True, validated_data=other_values)
         }
-        # A name that the user has set must not become a default merely because the daemon has saved it.
-        if given.get("host", socket.gethostname()) != socket.gethostname():
-            chosen["host"] = other.host
+        # The default host name may be the one that the daemon has saved. A name that the user has set can
+        # therefore equal the default, so compare it with the system's host name too.
+        if "host" in from_environment and from_environment["host"] != socket.gethostname():
+            explicit["host"] = other.host
         for name in self.model_fields_set:
-            chosen[name] = getattr(self, name)
-        return type(self)(**chosen)
+            explicit[name] = getattr(self, name)
+        return type(self)(**explicit)
 
     def make_directories(self) -> None:
         """Create the run directory and the state directory with mode 0700.

@@ -82,23 +82,26 @@ def with_underlays(
     The kernel does not record which topology owns an address, so the owner is taken from the previous
     configuration (`last`).
     """
-    devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
+    nic_by_bridge = {
+        key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)
+    }
     underlays = {}
     for bridge, spec in ovs.owned.bridges.items():
         if carries_tunnels(spec.owner):
-            device = devices.get(bridge, "")
+            nic_name = nic_by_bridge.get(bridge, "")
             # The bridge's internal device normally has the addresses. `given` lists those that vswitchctl
             # has put on the NIC itself.
             internal = netlink.addressed.get(bridge, MISSING_DEVICE)
-            nic = netlink.addressed.get(device, MISSING_DEVICE)
-            on_device = (internal.addresses & nic.addresses) | nic.given
+            nic = netlink.addressed.get(nic_name, MISSING_DEVICE)
+            on_both = internal.addresses & nic.addresses
+            on_nic = on_both | nic.given
             tunnel_routes = routes.get(bridge, frozenset())
             kernel_routes = _kernel_routes(netlink, nic)
             underlays[bridge] = UnderlaySpec(
                 spec.owner,
-                device,
+                nic_name,
                 internal.addresses,
-                on_device,
+                on_nic,
                 tunnel_routes,
                 up=nic.up,
                 kernel_routes=kernel_routes,
@@ -106,7 +109,8 @@ def with_underlays(
     # Add the underlays without a bridge, whose addresses are directly on a NIC.
     for device, nic in netlink.addressed.items():
         bridge = underlay_bridge(device)
-        if nic.given and bridge not in underlays and device not in underlays:
+        is_underlay_bridge = device in underlays
+        if nic.given and bridge not in underlays and not is_underlay_bridge:
             owner = last[bridge].owner if bridge in last else UNKNOWN_OWNER
             kernel_routes = _kernel_routes(netlink, nic)
             underlays[bridge] = UnderlaySpec(
@@ -241,7 +245,7 @@ class HostState:
         self._same_vms = Steady[VmFacts]()
         self._same_bridges = Steady[frozenset[str]]()
         self._same_namespaces = Steady[Mapping[str, str]]()
-        self._same_moved = Steady[frozenset[str]]()
+        self._same_host_ports = Steady[frozenset[str]]()
         # This empty dictionary stands in for the host data that `compile_ahead()` adds later.
         self._placeholder_facts = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
@@ -249,9 +253,11 @@ class HostState:
         self._with_underlays = Latest(with_underlays)
         self.uses = HostUses(netlink.uses)
         self._speeds = LinkSpeeds(netlink, ovs)
+        # These are the TAP devices without a running VM, and the running VMs without their TAP device.
         self._libvirt_mismatches = (frozenset[str](), frozenset[str]())
         self._moved_taps = frozenset[tuple[str, str]]()
-        self._expected = "", 0.0  # The last planned topology, and the time until which it stays cached.
+        self._planned_topology = ""
+        self._plan_cached_until = 0.0
 
     def remember(self, desired: DesiredState) -> None:
         """Record the desired state of a finished pass."""
@@ -259,6 +265,7 @@ class HostState:
         self._compiler.remember(desired)
 
     def _compiling(self, topology: str) -> None:
+        """Tell the watchdog what is being compiled. An empty name stands for the underlay."""
         self.lock.progress(f"compiling topology '{topology}'" if topology else "compiling the underlay")
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
@@ -275,7 +282,7 @@ class HostState:
         devices = self._same_devices(netlink.addressed)
         datapath = self.system_datapath(ovs)
         vms = self._same_vms(vms)
-        moved = self._same_moved(frozenset(netlink.owned.host_ports))
+        nics_with_substitute = self._same_host_ports(frozenset(netlink.owned.host_ports))
         # `Latest` takes only positional arguments, so these follow the order of the fields of `Facts`.
         return self._facts(
             ovs.ofports,
@@ -285,9 +292,9 @@ class HostState:
             self.host,
             devices,
             TRANSFERRED_ZONES.value_in(self.submitted),
-            self._placeholder_facts,  # used
-            self._placeholder_facts,  # heard
-            moved,
+            self._placeholder_facts,  # `_compiler_facts` fills in the field `used`.
+            self._placeholder_facts,  # `_compiler_facts` fills in the field `heard`.
+            nics_with_substitute,
             self._missing_modules,
             FAILED_PROBES.value_in(self.submitted),
             self._same_namespaces(netlink.foreign_namespaces),
@@ -324,7 +331,8 @@ class HostState:
 
     def expect(self, topology: str) -> None:
         """Keep a planned topology in the compiler's cache, because the user may apply it soon."""
-        self._expected = topology, time.monotonic() + PLAN_CACHE_TIMEOUT
+        self._planned_topology = topology
+        self._plan_cached_until = time.monotonic() + PLAN_CACHE_TIMEOUT
 
     def compile(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
         """Compile the desired state, and do so again if the uses or speeds of the NICs have changed."""
@@ -390,8 +398,7 @@ class HostState:
     def _run_compiler(
         self, intent: Intent, facts: Facts, ovs: ObservedOvs, netlink: ObservedNetlink
     ) -> DesiredState:
-        expected_topology, expiry = self._expected
-        keep = expected_topology if time.monotonic() < expiry else ""
+        keep = self._planned_topology if time.monotonic() < self._plan_cached_until else ""
         return self._compiler.compile(intent, facts, netlink, ovs, keep)
 
     def _with_unconnected_nodes(self, desired: DesiredState, intent: Intent) -> DesiredState:

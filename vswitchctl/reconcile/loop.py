@@ -68,10 +68,15 @@ class DeadTunnels:
         For each tunnel that is down, the argument `down` says whether it was up before. Restarting
         ovs-vswitchd does not clear a failure.
         """
-        # A tunnel that has worked before gets no time to start up, so its deadline is in the past.
         # Rebuilding the mapping forgets the tunnels that are no longer down.
-        self._since = {key: -inf if was_up else self._since.get(key, now) for key, was_up in down.items()}
-        deadlines = {key: since + TUNNEL_STARTUP_TIMEOUT for key, since in self._since.items()}
+        down_since = {}
+        for key, was_up in down.items():
+            if was_up:
+                down_since[key] = -inf  # A tunnel that has worked before gets no time to start up.
+            else:
+                down_since[key] = self._since.get(key, now)
+        self._since = down_since
+        deadlines = {key: since + TUNNEL_STARTUP_TIMEOUT for key, since in down_since.items()}
         self.next_due = min((deadline for deadline in deadlines.values() if deadline > now), default=None)
         return frozenset(key for key, deadline in deadlines.items() if deadline <= now)
 
@@ -82,22 +87,22 @@ RETRY_INTERVAL = 2.0
 """The loop retries after this many seconds if a database or Open vSwitch does not reply."""
 
 
-def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
+def _rules_by_cookie(stored: Stored, unless_in: Stored | None = None) -> dict[int, Rule]:
     """Return the ACL rules of a topology, keyed by flow cookie.
 
     If a second version of the topology is given, the ACLs that both versions share are skipped.
     """
     acls = stored.topology.acls
-    if other is not None:
-        other_acls = other.topology.acls
-        places = other.places
+    if unless_in is not None:
+        other_acls = unless_in.topology.acls
+        other_places = unless_in.places
         acls = {
             name: rules
             for name, rules in acls.items()
-            if other_acls.get(name) is not rules or places.get(name) != stored.places.get(name)
+            if other_acls.get(name) is not rules or other_places.get(name) != stored.places.get(name)
         }
-    changed = stored.topology.model_copy(update={"acls": acls})
-    return {entry.cookie: entry.rule for entry in rules_of(changed, stored.places)}
+    with_selected_acls = stored.topology.model_copy(update={"acls": acls})
+    return {entry.cookie: entry.rule for entry in rules_of(with_selected_acls, stored.places)}
 
 
 def _status_and_reason(outcome: Outcome) -> tuple[str, str]:
@@ -425,7 +430,7 @@ class Loop:
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
         self._lost_status.repair(devices.netlink, devices.ovs)
-        if devices.overtaken:
+        if devices.overtaken:  # Some nodes or links now need a different change than the one just tried.
             self.mark()
         done = Pass(
             outcomes=self._outcomes,
@@ -485,23 +490,29 @@ class Loop:
 
     def _record_intent(self, intent: Intent) -> None:
         """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
+        self._reset_counts_of_edited_rules(intent)
+        self._reset_counts_of_unseen_topologies(intent)
+        self._last_intent = intent
+
+    def _reset_counts_of_edited_rules(self, intent: Intent) -> None:
         for name in self._edited_topologies(intent) & self._last_intent.keys():
-            new_rules = _rules_by_cookie(intent[name], self._last_intent[name]) if name in intent else {}
-            old_rules = _rules_by_cookie(self._last_intent[name], intent.get(name))
+            old = self._last_intent[name]
+            new = intent.get(name)
+            new_rules = {} if new is None else _rules_by_cookie(new, unless_in=old)
+            old_rules = _rules_by_cookie(old, unless_in=new)
             self.openflow.forget_counts(
                 cookie for cookie, rule in old_rules.items() if new_rules.get(cookie) != rule
             )
+
+    def _reset_counts_of_unseen_topologies(self, intent: Intent) -> None:
         unseen = intent.keys() - self._last_intent.keys()
         applied = self.store.applied() if unseen else {}
+        applied_generations = {name: generation for name, (generation, _status, _reason) in applied.items()}
         # Reset a topology's ACL hit counts if this host has not yet applied its current version.
         # The old hit counts may belong to rules that were edited while the daemon was stopped.
         for name in unseen:
-            if name in applied:
-                applied_generation, _, _ = applied[name]
-                if applied_generation == intent[name].generation:
-                    continue
-            self.openflow.forget_counts(_rules_by_cookie(intent[name]))
-        self._last_intent = intent
+            if applied_generations.get(name) != intent[name].generation:
+                self.openflow.forget_counts(_rules_by_cookie(intent[name]))
 
     def _publish(self, done: Pass) -> None:
         with self._wake:

@@ -83,7 +83,7 @@ class IntentStore(Protocol):
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
         """Report which topologies remain on this host, and which could not be deleted.
 
-        The first argument names the remaining topologies. `failed` maps topology names to deletion errors.
+        `there` names the remaining topologies. `failed` maps topology names to deletion errors.
         """
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:

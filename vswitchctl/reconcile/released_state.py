@@ -13,7 +13,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.flow import Flow, FlowTable, cookie, with_reset_counts
 from vswitchctl.model.state.holders import BridgeHolders, NumberKind
-from vswitchctl.pipeline.cookies import cookie as cookie_of
+from vswitchctl.pipeline.cookies import cookie as cookie_of_owner
 from vswitchctl.pipeline.cookies import is_learned, without_rule
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
@@ -27,7 +27,12 @@ _PORT: Final = re.compile(rf"\b{OUT_PORT.field.name}={_NUMBER}|load:{_NUMBER}->{
 
 def _contains(pattern: re.Pattern[str], text: str, numbers: Collection[int]) -> bool:
     """Check whether the pattern finds one of the numbers in the text of a flow."""
-    return any(int(match[match.lastindex or 0], 0) in numbers for match in pattern.finditer(text))
+    for match in pattern.finditer(text):
+        # Each alternative of a pattern has one group, so the last group that matched holds the number.
+        digits = match[match.lastindex or 0]
+        if int(digits, base=0) in numbers:  # Base 0 accepts both decimal and hexadecimal numbers.
+            return True
+    return False
 
 
 class ReleasedState:
@@ -60,21 +65,26 @@ class ReleasedState:
         """Return the released numbers that already have a new holder."""
         return {number for number in self._released_numbers(kind) if (kind, number) in self._current}
 
-    def _delete_learned_flows(self) -> None:
-        # The entries of an audit that has only ended stay, because the daemon must save them first.
-        tags = self._released_numbers("tag")
-        ports = self._released_numbers("port")
-        audits = self._reassigned("audit")
+    def _tables_to_search(self, tags: set[int], ports: set[int], audits: set[int]) -> set[int]:
+        """Return the tables in which the bridge may have learned flows under the given numbers."""
         tables = {AUDIT_RECORD.id} if audits else set()
         if tags:
             tables |= LEARNED_IDS - {AUDIT_RECORD.id}
         if ports:
             tables |= {REFUSED_MACS.id, BPDUS.id}
             # The MAC table can be large, and the switch itself deletes the entries of a link that is gone
-            # (delete_learned in ovs-actions(7)).
-            owners = {holder.owner for (kind, _), holder in self._current.items() if kind == "port"}
-            if any(self._released["port", port].owner in owners for port in ports):
+            # (delete_learned in ovs-actions(7)). Search it only if a former owner still has a port.
+            port_owners = {holder.owner for (kind, _), holder in self._current.items() if kind == "port"}
+            if any(self._released["port", port].owner in port_owners for port in ports):
                 tables.add(L2_LEARNED.id)
+        return tables
+
+    def _delete_learned_flows(self) -> None:
+        tags = self._released_numbers("tag")
+        ports = self._released_numbers("port")
+        # The entries of an ended audit stay until its number is reused, because the daemon must save them.
+        audits = self._reassigned("audit")
+        tables = self._tables_to_search(tags, ports, audits)
         if not tables:
             return
         keys = []
@@ -108,7 +118,7 @@ class ReleasedState:
         """Reset the counters of the flows that a new holder has taken over because it has the same name."""
         released = {holder.owner: holder for holder in self._released.values()}
         cookies = {
-            cookie_of(holder.owner)
+            cookie_of_owner(holder.owner)
             for holder in self._current.values()
             if holder.owner in released and not holder.continues(released[holder.owner])
         }

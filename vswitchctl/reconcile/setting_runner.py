@@ -9,7 +9,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.state.resources import Owner, Remark
@@ -28,6 +28,14 @@ MAX_RETRY_DELAY: Final = 10.0
 
 _Items = Mapping[Any, Wanted[Any]]
 
+_WHOLE_SETTING: Final = None
+"""This key stands for a setting as a whole, if the setting has no items or they are unknown."""
+
+
+class _FailedRemoval(NamedTuple):
+    owner: Owner
+    reason: str
+
 
 @dataclass(eq=False)
 class _Run:
@@ -37,7 +45,7 @@ class _Run:
     attempt: Attempt = NO_ATTEMPT
     generations: Mapping[str, int] = field(default_factory=dict)
     """The generations of the topologies at the last attempt."""
-    unremoved: Mapping[Any, tuple[Owner, str]] = field(default_factory=dict)
+    unremoved: Mapping[Any, _FailedRemoval] = field(default_factory=dict)
     """The owners of the items that are no longer wanted but could not be removed, with the reasons."""
     started: _Items | None = None
     """The items of the last run, which may have ended without a result."""
@@ -112,6 +120,7 @@ class SettingRunner(Watcher):
             for name, number in generations.items()
             if self._settled_generations.get(name) != number
         }
+        # Unless a topology is unsettled, only a failing or running setting can affect the status.
         wanted = {
             run: _desired(run.setting, inputs)
             for run in self._runs
@@ -134,6 +143,7 @@ class SettingRunner(Watcher):
             }
             delay = 0.0 if self._awaited else SETTLE_SECONDS
             self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
+        # A warning is a problem that leaves the status 'in-sync'.
         # If an owner has several problems, waiting outranks an error, and an error outranks a warning.
         warnings = {owner: problem for owner, problem in known_problems if problem.status == "in-sync"}
         errors = {owner: problem for owner, problem in known_problems if problem.status != "in-sync"}
@@ -154,7 +164,8 @@ class SettingRunner(Watcher):
             for owner, reason in run.unremoved.values():
                 if owner.topology not in inputs.intent:
                     failures[owner.topology][owner] = reason
-        gone = Outcome(0, verified=True, failures={}, pending={}, gone=True)
+        # A topology that had items left in the last pass is reported as gone, unless it still has some.
+        gone = Outcome(generation=0, verified=True, failures={}, pending={}, gone=True)
         result = {**dict.fromkeys(self._leaving, gone), **outcomes}
         for name, pending in leftovers.items():
             result[name] = replace(result.get(name, gone), verified=False, pending=pending)
@@ -230,17 +241,15 @@ class SettingRunner(Watcher):
             if not isinstance(error, VswitchctlError | OSError):
                 LOG.exception("cannot update %s because of an internal error", setting.name)
             problem = Problem(setting.failure_status, f"cannot update {setting.name}: {error}")
-            # If there are no items, the problem is stored under the key None.
-            attempt = Attempt(wanted, dict.fromkeys(wanted or [None], problem))
-            must_apply = True
+            attempt = Attempt(wanted, dict.fromkeys(wanted or [_WHOLE_SETTING], problem))
         _log_new_problems(before, attempt)
+        has_new_attempt = attempt is not before
         now = time.monotonic()
         with self._lock:
-            if not is_reachable or (must_apply and attempt.problems):
+            if not is_reachable or (has_new_attempt and attempt.problems):
                 run.schedule_retry(now)
-            elif must_apply:
+            elif has_new_attempt:
                 run.schedule_check(now, has_items=bool(wanted))
-            has_new_attempt = attempt is not before
             unremoved_before = run.unremoved
             if has_new_attempt:
                 run.unremoved = _find_unremoved(run, attempt)
@@ -257,19 +266,19 @@ class SettingRunner(Watcher):
         self._scheduler.wake()
 
 
-def _find_unremoved(run: _Run, attempt: Attempt) -> dict[Any, tuple[Owner, str]]:
+def _find_unremoved(run: _Run, attempt: Attempt) -> dict[Any, _FailedRemoval]:
     """Return the items of earlier attempts that a new attempt has failed to remove."""
     if not run.setting.awaits_removal:
         return {}
-    owners = {key: owner for key, (owner, _) in run.unremoved.items()}
+    owners = {key: removal.owner for key, removal in run.unremoved.items()}
     for key, item in run.attempt.wanted.items():
         if item.owner is not None:
             owners[key] = item.owner
     unremoved = {}
     for key, owner in owners.items():
-        problem = attempt.problems.get(key) or attempt.problems.get(None)
+        problem = attempt.problems.get(key) or attempt.problems.get(_WHOLE_SETTING)
         if problem and key not in attempt.wanted:
-            unremoved[key] = owner, problem.reason
+            unremoved[key] = _FailedRemoval(owner, problem.reason)
     return unremoved
 
 
@@ -285,7 +294,7 @@ class _Unknown(dict[Any, Wanted[Any]]):
     """Stands for the items of a setting whose `desired` has failed. Nothing may be removed in that case."""
 
     def __init__(self, error: Exception) -> None:
-        super().__init__({None: Wanted(repr(error), None)})
+        super().__init__({_WHOLE_SETTING: Wanted(repr(error), owner=None)})
         self.error = error
 
 
@@ -361,10 +370,11 @@ def _with_problems(topology: str, outcome: Outcome, problems: Mapping[Owner, Pro
     for owner, (status, reason) in topology_problems.items():
         if status == "failed":
             failures.setdefault(owner, reason)
-        elif status != "waiting":
+        elif status == "waiting":
+            if owner not in failures:
+                pending.setdefault(owner, reason)
+        else:
             remarks.setdefault(owner, Remark(status, reason))
-        elif owner not in failures:
-            pending.setdefault(owner, reason)
     verified = not failures and not pending
     return replace(
         outcome,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from hashlib import blake2b
 from ipaddress import ip_interface
@@ -31,14 +31,38 @@ _SECRET: Final = secrets.token_bytes(16)
 _DESTINATION_MAC = slice(0, 6)
 _ARP_TARGET_MAC = slice(32, 38)
 
+_Targets = dict[tuple[bytes, str], str]
+"""Maps a probe's source MAC address and the probed IP address to the UUID of the VM."""
+
 
 def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -> dict[str, str]:
     """Probe the addresses of all VMs at once, and return a mapping from VM UUID to conflict description.
 
     Raises Unreachable and ApplyError.
     """
+    packets, targets = _build_probes(vms)
+    conflicts: dict[str, str] = {}
+    try:
+        # A packet socket sees the replies on the uplink's device, so the probes need no flows.
+        with closing(TapSocket()) as listener:
+            if not targets:
+                return conflicts
+            for interval in PROBE_INTERVALS:
+                for bridge, probes in packets.items():
+                    openflow.send_frames(bridge, probes)
+                for _, frame in listener.receive(time.monotonic() + interval):
+                    conflicts.update(_conflicts_in(frame, targets))
+    except OSError as error:
+        raise ApplyError(
+            f"cannot probe the addresses of the VMs: {error}", "check that the daemon has CAP_NET_RAW"
+        ) from error
+    return conflicts
+
+
+def _build_probes(vms: Iterable[RunningVm]) -> tuple[Mapping[str, list[PacketOut]], _Targets]:
+    """Return the probes to send on each bridge, and the VM that each probe is for."""
     packets = defaultdict[str, list[PacketOut]](list)
-    targets = dict[tuple[bytes, str], str]()
+    targets: _Targets = {}
     for vm in vms:
         topology = vm.stored.topology
         for end, bridge, _ in links_of(topology, vm.name):
@@ -51,27 +75,21 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
                 address = ip_interface(text).ip
                 targets[mac, str(address)] = vm.domain.uuid
                 packets[bridge].append(continue_in(L2_LEARNING, _probe(mac, address.packed), {NETWORK: tag}))
-    conflicts = {}
-    try:
-        # A packet socket sees the replies on the uplink's device, so the probes need no flows.
-        with closing(TapSocket()) as listener:
-            intervals = PROBE_INTERVALS if targets else ()
-            for interval in intervals:
-                for bridge, probes in packets.items():
-                    openflow.send_frames(bridge, probes)
-                for _, frame in listener.receive(time.monotonic() + interval):
-                    sender_mac, sender_ip = sender_of(frame) or ("", "")
-                    # RFC 5227 section 2.6 allows a broadcast reply. Such a reply contains the probe's MAC
-                    # address only in the ARP target field.
-                    for prober in (frame[_DESTINATION_MAC], frame[_ARP_TARGET_MAC]):
-                        uuid = targets.get((prober, sender_ip))
-                        if uuid:
-                            conflicts[uuid] = f"{sender_mac} already replies for the address {sender_ip}"
-    except OSError as error:
-        raise ApplyError(
-            f"cannot probe the addresses of the VMs: {error}", "check that the daemon has CAP_NET_RAW"
-        ) from error
-    return conflicts
+    return packets, targets
+
+
+def _conflicts_in(frame: bytes, targets: _Targets) -> Iterator[tuple[str, str]]:
+    """Yield the VM's UUID and a description of the conflict if the frame is a reply to a probe."""
+    sender = sender_of(frame)
+    if sender is None:
+        return
+    sender_mac, sender_ip = sender
+    # RFC 5227 section 2.6 allows a broadcast reply. Such a reply contains the probe's MAC address only in
+    # the ARP target field.
+    for probe_mac in (frame[_DESTINATION_MAC], frame[_ARP_TARGET_MAC]):
+        uuid = targets.get((probe_mac, sender_ip))
+        if uuid:
+            yield uuid, f"{sender_mac} already replies for the address {sender_ip}"
 
 
 def _probe_mac(topology: str, network: str) -> bytes:

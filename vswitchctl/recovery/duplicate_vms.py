@@ -101,9 +101,10 @@ class DuplicateVms(Worker):
                 return None
             domains = self._domains()
             vms = list(find_running_vms(self._loop.host, self._store.read(), domains))
-            if admitted is not None and not is_loaded:
-                return self._admit(vms, domains, admitted)
             if admitted is not None:
+                if not is_loaded:
+                    return self._admit(vms, domains, admitted)
+                # The database has replied, so VMs no longer need an admission.
                 with self._loop.paused():  # A running pass may still use the saved topologies.
                     self._submit(VmAdmission())
             return self._unplug_copies(vms)
@@ -123,7 +124,9 @@ class DuplicateVms(Worker):
         if waiting and not self._can_probe():
             return RECHECK_INTERVAL
         conflicts = self._search(waiting) if waiting else {}
-        admitted = admitted.union(*(vm.taps for vm in waiting if vm.domain.uuid not in conflicts))
+        for vm in waiting:
+            if vm.domain.uuid not in conflicts:
+                admitted |= vm.taps
         self._once_assigned = set(admitted)
         self._publish(VmAdmission(admitted, conflicts), waiting)
         return CONFLICT_INTERVAL if conflicts else None
@@ -151,6 +154,24 @@ class DuplicateVms(Worker):
                     conflicts[vm.domain.uuid] = f"the VM also runs on host {host}"
         return conflicts
 
+    def _update_once_assigned(self, vms: Collection[RunningVm]) -> None:
+        """Add the TAP devices of this host's VMs, and forget those of the VMs that no longer run here."""
+        assigned = set[tuple[str, str]]()
+        for vm in vms:
+            if vm.host == self._loop.host:
+                assigned |= vm.taps
+            else:
+                assigned |= vm.taps & self._once_assigned
+        self._once_assigned = assigned
+
+    def _select_plugged(self, vms: Collection[RunningVm]) -> list[RunningVm]:
+        """Return the VMs that have a port in the desired state of the last reconcile pass."""
+        if not vms:
+            return []
+        ports = self._loop.snapshot().last_pass.desired.ovs.ports.values()
+        plugged = {port.vif.vm_id for port in ports if port.vif is not None}
+        return [vm for vm in vms if vm.domain.uuid in plugged]
+
     def _unplug_copies(self, vms: Collection[RunningVm]) -> float | None:
         """Unplug the VMs that belong to another host.
 
@@ -160,16 +181,13 @@ class DuplicateVms(Worker):
         """
         now = time.monotonic()
         misplaced = [vm for vm in vms if vm.host != self._loop.host]
-        assigned = set()
-        for vm in vms:
-            assigned |= vm.taps if vm.host == self._loop.host else vm.taps & self._once_assigned
-        self._once_assigned = assigned
-        uuids = {vm.domain.uuid for vm in misplaced}
-        conflicts = {uuid: text for uuid, text in self._admission.conflicts.items() if uuid in uuids}
-        ports = self._loop.snapshot().last_pass.desired.ovs.ports.values() if misplaced else ()
-        plugged = {port.vif.vm_id for port in ports if port.vif is not None}
-        plugged_without_conflict = plugged - conflicts.keys()
-        suspects = [vm for vm in misplaced if vm.domain.uuid in plugged_without_conflict]
+        self._update_once_assigned(vms)
+        misplaced_uuids = {vm.domain.uuid for vm in misplaced}
+        # A known conflict lasts as long as the VM is misplaced.
+        conflicts = {
+            uuid: text for uuid, text in self._admission.conflicts.items() if uuid in misplaced_uuids
+        }
+        suspects = [vm for vm in self._select_plugged(misplaced) if vm.domain.uuid not in conflicts]
         self._suspected_since = {
             vm.domain.uuid: self._suspected_since.get(vm.domain.uuid, now) for vm in suspects
         }
@@ -182,7 +200,8 @@ class DuplicateVms(Worker):
             elif vm.host not in replies and is_lasting and vm.taps <= self._once_assigned:
                 conflicts[vm.domain.uuid] = f"the VM now belongs to host {vm.host}"
         self._publish(VmAdmission(admitted=None, conflicts=conflicts), suspects)
-        return RECHECK_INTERVAL if uuids - conflicts.keys() else None
+        undecided = misplaced_uuids - conflicts.keys()
+        return RECHECK_INTERVAL if undecided else None
 
     def _publish(self, admission: VmAdmission, vms: Collection[RunningVm]) -> None:
         """Pass the result to the reconcile loop, and report each new conflict."""

@@ -86,26 +86,37 @@ class RestartedVms(Worker):
         return None
 
     def _recover_from(self, host: str) -> str:
-        """Reassign the VMs that `host` cannot hand over, and return the reason if some of them must wait."""
-        evidence = self._observe_briefly(host)
-        if evidence == DAEMON_REPLIES:
+        """Reassign the VMs that `host` cannot hand over. Return why some of them must wait, or else ''."""
+        sign_of_life = self._observe_briefly(host)
+        if sign_of_life == DAEMON_REPLIES:
             return ""
-        # A member that sees the host needs no vote: if a majority cannot see it, one of those members acts.
-        if not evidence:
-            is_dead, evidence = self._dead_hosts.judge(host)
-            if is_dead:
-                self._reassign(self._waiting_vms().get(host, ()), host, f"host {host} is dead: {evidence}")
-                return ""
-            if self._witness.observe(host).evidence == DAEMON_REPLIES:
-                return ""
-        claims = self._undisputed(self._waiting_vms().get(host, ()))
+        if sign_of_life:
+            # This member sees the host, so it starts no vote. If a majority cannot see the host, a member
+            # of that majority starts one.
+            return self._reassign_departed(host, sign_of_life)
+        is_dead, vote_evidence = self._dead_hosts.judge(host)
+        if is_dead:
+            self._reassign(self._waiting_vms().get(host, ()), host, f"host {host} is dead: {vote_evidence}")
+            return ""
+        # The brief observation may have timed out, so wait for a complete one.
+        if self._witness.observe(host).evidence == DAEMON_REPLIES:
+            return ""
+        return self._reassign_departed(host, vote_evidence)
+
+    def _reassign_departed(self, host: str, evidence: str) -> str:
+        """Reassign the VMs that have left a live host whose daemon is silent.
+
+        `evidence` says why the host does not count as dead. Return why some VMs must wait, or else ''.
+        """
+        domain_by_arrival = self._undisputed(self._waiting_vms().get(host, ()))
         try:
-            departed = self._stopped_daemons.find_departed(host, set(claims.values()))
+            departed = self._stopped_daemons.find_departed(host, set(domain_by_arrival.values()))
         except Unreachable as error:
             return f"the host does not count as dead ({evidence}), and {error.message}"
         cause = f"the daemon on host {host} does not reply, and libvirt there no longer runs the VM"
-        self._reassign((arrival for arrival, domain in claims.items() if domain in departed), host, cause)
-        still_running = sorted(set(claims.values()) - departed)
+        arrivals = (arrival for arrival, domain in domain_by_arrival.items() if domain in departed)
+        self._reassign(arrivals, host, cause)
+        still_running = sorted(set(domain_by_arrival.values()) - departed)
         return f"its libvirt still runs {', '.join(still_running)}" if still_running else ""
 
     def _undisputed(self, arrivals: Sequence[Arrival]) -> dict[Arrival, str]:
@@ -152,12 +163,12 @@ class RestartedVms(Worker):
         for arrival in arrivals:
             store = self._store_of(arrival)
             stored = store.read().get(arrival.topology)
-            if (
-                stored is not None
-                and arrival.host in find_destination_hosts(stored.topology, arrival.node)
-                and self._witness.observe(arrival.host).seen  # The reporting host may have died too.
-                and store.reassign_vm(arrival, old_host)
-            ):
+            if stored is None or arrival.host not in find_destination_hosts(stored.topology, arrival.node):
+                continue
+            if not self._witness.observe(arrival.host).seen:  # The reporting host may have died too.
+                continue
+            was_reassigned = store.reassign_vm(arrival, old_host)
+            if was_reassigned:
                 message = f"VM {arrival.node} now belongs to host {arrival.host}, because {cause}"
                 LOG.warning("%s", message, extra={"topology": arrival.topology})
                 entity = Section.NODES.id(arrival.node)

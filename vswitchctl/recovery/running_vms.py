@@ -40,6 +40,7 @@ class _DeclaredVm(NamedTuple):
     name: str
     node: Vm
     host: str
+    """This is empty if the topology assigns the VM to no host."""
     macs: tuple[str, ...]
 
 
@@ -63,7 +64,8 @@ def find_running_vms(host: str, intent: Intent, observed: ObservedDomains) -> It
     for stored in intent.values():
         index = _index_vms(stored.topology) if stored.concerns(host) else {}
         for domain in domains:
-            for name, node, place, macs in (*index.get(domain.name, ()), *index.get(domain.uuid, ())):
+            declared_vms = (*index.get(domain.name, ()), *index.get(domain.uuid, ()))
+            for name, node, place, macs in declared_vms:
                 taps = {(domain.uuid, nic.device) for nic in domain.interfaces if nic.mac in macs}
                 if taps:
                     yield RunningVm(

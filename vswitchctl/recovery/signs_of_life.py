@@ -44,6 +44,7 @@ class Witness:
         self._peers = peers
         self._read_site = read_site
         self._locks: dict[str, threading.Lock] = {}
+        # For each host, this holds the time of the last observation and the evidence that it found.
         self._cache: dict[str, tuple[float, str]] = {}
 
     def observe(self, host: str) -> LivenessView:
@@ -88,7 +89,7 @@ class Witness:
         paths = self._choose_probe_paths(host, layouts, ovs)
         if paths:
             replies = probe_paths(self._loop.openflow, ovs.ofports, paths, PROBE_TIMEOUT)
-            if not replies:
+            if not replies:  # An unanswered probe is omitted if the local switch has failed its self-test.
                 raise self._cannot_observe()
             return "the host's switch replies on the LAN" if any(replies.values()) else ""
         # Without a shared network, only a reply from the host's kernel can show that the host is alive while

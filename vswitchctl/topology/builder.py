@@ -229,7 +229,8 @@ class TopologyBuilder:
         # An empty key such as `ports` selects everything, which deserves a warning. Validation cannot see
         # the omitted keys, so warn about those here.
         omitted_paths = {path_text((*path, key)) for key in omitted}
-        warnings = entry_warnings(path, entry | dict.fromkeys(omitted), place)
+        with_omitted_as_none = entry | dict.fromkeys(omitted)
+        warnings = entry_warnings(path, with_omitted_as_none, place)
         self._source.findings += [warning for warning in warnings if warning.path in omitted_paths]
         return marked_keys
 
@@ -258,8 +259,9 @@ class TopologyBuilder:
         return None
 
     def _error(self, place: Place, path: Path, message: str, remedy: str) -> None:
-        errors = Source(Place(place.file), findings=self._source.findings)
-        errors.error(place.line, path, message, remedy)
+        # This source stands for the caller's file, and adds the error to the builder's own findings.
+        caller_source = Source(Place(place.file), findings=self._source.findings)
+        caller_source.error(place.line, path, message, remedy)
 
 
 def _to_plain_data(value: Any) -> Any:

@@ -25,7 +25,7 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS, is_equal_in_order
 SECTIONS: Final = tuple(
     name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"
 )
-"""The top-level keys of a topology that hold a collection, such as `networks` and `links`."""
+"""The top-level keys of a topology that hold a collection: the list `links`, and each dictionary."""
 
 SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
 """The top-level topology keys that hold one value instead of a collection, such as `description`."""
@@ -83,7 +83,10 @@ class ChangeSet:
 
     @property
     def only_removes(self) -> bool:
-        return bool(self.entities) and not self.settings and not any(map(self.written, self.entities))
+        """Return whether the change deletes some entries, and writes no entry and no setting."""
+        if not self.entities or self.settings:
+            return False
+        return not any(self.written(section) for section in self.entities)
 
     def applied_alone(self, name: str) -> Topology:
         """Return a topology that has only the added and replaced entries and the changed settings."""
@@ -171,9 +174,13 @@ def _adapter(key: str) -> TypeAdapter[Any]:
     annotation: Any = Topology.model_fields[key].annotation
     if key in SETTINGS:
         return TypeAdapter(annotation)
-    entity: Any = Link if key == "links" else get_args(annotation)[1]
-    name: Any = str if key == "links" else get_args(annotation)[0]
-    return TypeAdapter(dict[name, entity | None])
+    name_type: Any
+    entity_type: Any
+    if key == "links":
+        name_type, entity_type = str, Link
+    else:
+        name_type, entity_type = get_args(annotation)
+    return TypeAdapter(dict[name_type, entity_type | None])
 
 
 def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
@@ -230,10 +237,12 @@ def topology_change_set(before: Topology, topology: Topology) -> ChangeSet:
 
 def policy_change_set(topology: Topology, policy: PolicyChange) -> ChangeSet:
     """Return the change set that adds, replaces or removes one ACL or group."""
-    versions = getattr(topology, policy.section).get(policy.name), policy.value
-    rule_count = max(len(rules) if isinstance(rules, tuple) else 0 for rules in versions)
-    # Delete the locations of the entry and of all its rules, and then add the new locations.
-    sources = {policy.entity: ""} | {f"{policy.entity}/{index + 1}": "" for index in range(rule_count)}
+    old_value = getattr(topology, policy.section).get(policy.name)
+    # Only an ACL is a tuple of rules. A group or a missing entry has no rules.
+    rule_count = max(len(value) if isinstance(value, tuple) else 0 for value in (old_value, policy.value))
+    rule_entities = [f"{policy.entity}/{number}" for number in range(1, rule_count + 1)]
+    # An empty string deletes a location. Delete those of the entry and its rules, and then add the new ones.
+    sources = dict.fromkeys([policy.entity, *rule_entities], "")
     if policy.value is not None:
         sources |= policy.sources
     return ChangeSet({policy.section: {policy.name: policy.value}}, sources)
@@ -244,7 +253,8 @@ def node_change_set(
 ) -> ChangeSet:
     """Return a `ChangeSet` that adds, replaces or removes a namespace or VM, including its links."""
     old_links = links_at(topology, name)
-    changed_links: dict[str, Link | None] = dict.fromkeys(map(_first_link_name, old_links))
+    # Mark the old links and their locations as deleted, and then overwrite the ones that remain.
+    changed_links: dict[str, Link | None] = {_first_link_name(link): None for link in old_links}
     changed_links.update((_first_link_name(link), link) for link in links)
     sources = dict.fromkeys(_entity_paths(name, topology.nodes.get(name), old_links), "")
     sources |= dict.fromkeys(_entity_paths(name, node, links), source)

@@ -36,7 +36,7 @@ class KnownSwitches:
         self._write = RetriedWrite(path, "a restarted daemon may not clean up the remote switches")
 
     def read(self) -> dict[str, tuple[RemoteSwitch, BridgesByTopology]]:
-        """Read the list of remote switches from the file. Return {} if the file is missing or damaged."""
+        """Map each switch's name to its settings and bridges. Return {} if the file is missing or damaged."""
         try:
             content = json.loads(self._path.read_text(encoding="utf-8"))
             return {
@@ -65,9 +65,9 @@ class KnownSwitches:
         content = {
             place: {
                 "switch": switch,
-                "of": {name: [owner.text for owner in owners] for name, owners in parts.items()},
+                "of": {name: [owner.text for owner in owners] for name, owners in bridges.items()},
             }
-            for place, (switch, parts) in switches.items()
+            for place, (switch, bridges) in switches.items()
         }
         self._write(partial(write_private, self._path, json.dumps(content).encode()))
 

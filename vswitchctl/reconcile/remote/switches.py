@@ -3,6 +3,8 @@
 The local daemon runs a separate reconcile loop for each switch, so that a slow or failing switch cannot delay
 the others. These loops cannot access the kernel of a switch. The daemon reports their results together with
 the results for the local host.
+
+In this module, `place` is the name of a remote switch.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.entity_id import Section
@@ -128,6 +130,13 @@ The function receives the switch's name, the switch's settings, and each topolog
 """
 
 
+class _ManagedSwitch(NamedTuple):
+    """The settings of a remote switch, and the topologies that use it."""
+
+    switch: RemoteSwitch
+    topologies: dict[str, Stored]
+
+
 @dataclass(slots=True)
 class _Remote:
     """The state of a remote switch that this host manages.
@@ -179,7 +188,7 @@ class RemoteSwitches(Watcher):
         self.on_change: Callable[[], None] = lambda: None
         self._host = host
         self._connect = connect
-        self._leftovers = leftovers
+        self._switch_list_file = leftovers
         self._saved_switches = dict(leftovers.read())
         self._remotes: dict[str, _Remote] = {}
         self._lock = threading.Lock()
@@ -220,6 +229,7 @@ class RemoteSwitches(Watcher):
         if not self._remotes:
             return done
         queued = self._take_queued_changes(pass_changes)
+        change_count = sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued)
         outcomes = dict(done.outcomes)
         passes = []
         any_removed = False
@@ -245,7 +255,7 @@ class RemoteSwitches(Watcher):
             desired=merge_desired(done.desired, passes),
             ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
             foreign_flows=foreign_flows,
-            changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
+            changes=change_count,
         )
 
     def _take_queued_changes(self, pass_changes: PassChanges) -> list[PassChanges]:
@@ -301,21 +311,27 @@ class RemoteSwitches(Watcher):
     def _all_remotes(self) -> list[_Remote]:
         return list(self._remotes.values())
 
-    def _managed_switches(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
+    def _managed_switches(self, intent: Intent) -> dict[str, _ManagedSwitch]:
         """Map the name of each managed remote switch to its settings and the topologies that use it.
 
         If several topologies use one switch, their lists of bridges are merged.
         """
+        # Refresh the cache that `_switches_of` reads, which also drops the deleted topologies from it.
         self._switches_by_topology = {
             name: (stored, self._switches_of(name, stored)) for name, stored in intent.items()
         }
-        managed: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
+        managed: dict[str, _ManagedSwitch] = {}
         for name, (stored, switches) in self._switches_by_topology.items():
             for place, switch in switches.items():
-                if switch.manager == self._host:
-                    before, topologies = managed.get(place, (switch, {}))
-                    sessions = {**before.sessions, **switch.sessions}
-                    managed[place] = switch._replace(sessions=sessions), {**topologies, name: stored}
+                if switch.manager != self._host:
+                    continue
+                earlier = managed.get(place)
+                earlier_sessions: Mapping[str, str] = {} if earlier is None else earlier.switch.sessions
+                earlier_topologies = {} if earlier is None else earlier.topologies
+                managed[place] = _ManagedSwitch(
+                    switch=switch._replace(sessions={**earlier_sessions, **switch.sessions}),
+                    topologies={**earlier_topologies, name: stored},
+                )
         return managed
 
     def _switches_of(self, name: str, stored: Stored) -> Mapping[str, RemoteSwitch]:
@@ -358,7 +374,7 @@ class RemoteSwitches(Watcher):
 
     def _save_switches(self) -> None:
         """Record on disk which topologies use each remote switch. Call this before modifying a switch."""
-        self._leftovers.write(
+        self._switch_list_file.write(
             {
                 place: (remote.switch, remote.bridges)
                 for place, remote in self._remotes.items()

@@ -90,8 +90,9 @@ class NetworkAddresses:
     def allows(self, mac: str, address: str) -> bool:
         """Check whether an interface could keep an address, because it is neither blocked nor held."""
         pools = self._pools.group_by_pool([address]) if self._pools else {}
-        offered = (pool.held(mac, [address], self._holders) for pool in pools)
-        return strip_prefix_length(address) in map(strip_prefix_length, offered)
+        # `held` returns the SLAAC address instead of `address` if the pool prefers it.
+        offered = (strip_prefix_length(pool.held(mac, [address], self._holders)) for pool in pools)
+        return strip_prefix_length(address) in offered
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
@@ -127,7 +128,7 @@ def _has_automatic_interface(topology: Topology) -> bool:
     by_node = [node.__dict__["interfaces"] for node in nodes if "interfaces" in node.__dict__]
     # `chosen` is None for an interface without `ip: auto`.
     chosen = {interface.chosen for interface in chain.from_iterable(map(dict.values, by_node))}
-    return not chosen <= {None}
+    return any(addresses is not None for addresses in chosen)
 
 
 def with_chosen_addresses(
@@ -155,15 +156,7 @@ def with_chosen_addresses(
         list, {name: network_pools.pools for name, network_pools in networks.items()}
     )
     macs = {end: topology.endpoint_mac(end) for end in automatic}
-    declared_macs = set(macs.values())
-    used = defaultdict[str, set[str]](set)
-    taken_by_mac = defaultdict[tuple[str, str], list[str]](list)
-    # A taken address is offered to the interface that has its MAC address. Without one, it is unavailable.
-    for (network, address), mac in taken.items():
-        if mac in declared_macs:
-            taken_by_mac[network, mac].append(address)
-        else:
-            used[network].add(address)
+    used, taken_by_mac = _split_taken(taken, declared_macs=set(macs.values()))
     for end, interface in interfaces.items():
         used[interface.network].update(
             map(strip_prefix_length, interface.declared_ip if end in automatic else interface.ip)
@@ -193,6 +186,37 @@ def with_chosen_addresses(
             else:
                 unassigned.append(_Unassigned(end, interface.network, mac, pool))
     # Assign new addresses only after all existing interfaces have reclaimed their old addresses.
+    _assign_free_addresses(unassigned, used, chosen)
+    ordered_addresses = {
+        end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
+        for end, address_by_pool in chosen.items()
+    }
+    return _with_addresses(topology, ordered_addresses)
+
+
+def _split_taken(
+    taken: Taken, declared_macs: set[str]
+) -> tuple[defaultdict[str, set[str]], defaultdict[tuple[str, str], list[str]]]:
+    """Return the unavailable addresses by network, and the reclaimable ones by network and MAC address.
+
+    A taken address can be reclaimed if its MAC address is among `declared_macs`.
+    """
+    unavailable = defaultdict[str, set[str]](set)
+    reclaimable = defaultdict[tuple[str, str], list[str]](list)
+    for (network, address), mac in taken.items():
+        if mac in declared_macs:
+            reclaimable[network, mac].append(address)
+        else:
+            unavailable[network].add(address)
+    return unavailable, reclaimable
+
+
+def _assign_free_addresses(
+    unassigned: Iterable[_Unassigned],
+    used: Mapping[str, set[str]],
+    chosen: Mapping[str, dict[SubnetPool, str]],
+) -> None:
+    """Give each interface a free address, and record it in `used` and `chosen`. Raise NoAddressLeft."""
     for end, network, mac, pool in unassigned:
         try:
             free_address = pool.free(mac, used[network])
@@ -200,11 +224,6 @@ def with_chosen_addresses(
             raise NoAddressLeft(f"{error.message} for interface '{end}'", error.remedy, end) from error
         chosen[end][pool] = free_address
         used[network].add(strip_prefix_length(free_address))
-    ordered_addresses = {
-        end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
-        for end, address_by_pool in chosen.items()
-    }
-    return _with_addresses(topology, ordered_addresses)
 
 
 def _check_address_limit(
@@ -268,16 +287,16 @@ class _PreviousAddresses:
         if stored_interface is not None and self._is_same_network(stored_interface, interface):
             return stored_interface.ip
         if self._by_mac is None:
-            renamed = (
-                (name, former_interface)
-                for name, former_interface in self._former.endpoints().items()
-                if split_end(name).node not in self._current.nodes
-            )
-            self._by_mac = {
-                (former_interface.network, self._former.endpoint_mac(name)): former_interface.ip
-                for name, former_interface in renamed
-            }
+            self._by_mac = self._index_removed_nodes(self._former)
         return self._by_mac.get((interface.network, mac), ())
+
+    def _index_removed_nodes(self, former: Topology) -> dict[tuple[str, str], tuple[str, ...]]:
+        """Map (network, MAC address) to the IP addresses of the nodes that were removed or renamed."""
+        return {
+            (interface.network, former.endpoint_mac(end)): interface.ip
+            for end, interface in former.endpoints().items()
+            if split_end(end).node not in self._current.nodes
+        }
 
     def _is_same_network(self, old: Interface, new: Interface) -> bool:
         """Check whether an interface stays in its network, which may have been renamed."""

@@ -40,14 +40,19 @@ class NamedAddresses:
 
     def __init__(self, topology: Topology) -> None:
         self.everywhere = _sort_by_version(_named_in_all_networks(topology))
+        """The addresses to avoid in all networks, as sorted integers for each IP version."""
         self._next_hops: dict[str, Mapping[int, Sequence[int]]] = {}
+        """For each routed network, the next hops of its router in the same form."""
         self._spans = defaultdict[str, list[Span]](list)
+        """For each network, the other address ranges to avoid."""
         for router in topology.routers.values():
             next_hops = [Span.of(route.via) for route in router.routes]
             self._next_hops.update(dict.fromkeys(router.networks, _sort_by_version(next_hops)))
             if router.outside is not None:
-                outer = (Span(4, *addresses) for addresses, _ in outer_ranges(router))
-                self._spans[router.outside] += (*next_hops, *outer)
+                nat_spans = (
+                    Span(version=4, first=first, last=last) for (first, last), _ in outer_ranges(router)
+                )
+                self._spans[router.outside] += (*next_hops, *nat_spans)
         for interface in topology.endpoints().values():
             if interface.allowed:
                 self._spans[interface.network] += (Span.of(pair.ip) for pair in interface.allowed if pair.ip)
@@ -100,12 +105,12 @@ class NetworkPools:
     def __init__(self, topology: Topology, name: str, named: NamedAddresses) -> None:
         network = topology.networks[name]
         self._index = SubnetIndex(_outermost_subnets(index_subnets(network.subnets)))
-        subnets = [_subnet_span(subnet) for subnet in self._index.subnets]
+        subnet_spans = [_subnet_span(subnet) for subnet in self._index.subnets]
         blocked = blocked_addresses(topology, name, self._index.subnets)
         ranges = self._group_by_subnet(map(Span.of, network.range))
-        named_spans = self._group_by_subnet(named.in_network(name, subnets))
+        named_spans = self._group_by_subnet(named.in_network(name, subnet_spans))
         self.pools: list[SubnetPool] = []
-        for position, subnet_span in enumerate(subnets):
+        for position, subnet_span in enumerate(subnet_spans):
             # The topology may mention the whole subnet, for example in a port security allow list.
             # Ignore a mention of the whole subnet, because excluding it would leave no address to assign.
             excluded = [
@@ -113,8 +118,10 @@ class NetworkPools:
                 *(span for span in named_spans[position] if span != subnet_span),
             ]
             # A subnet of one address keeps that address, even if the topology mentions it.
-            skipped = named.everywhere[subnet_span.version] if subnet_span.first < subnet_span.last else ()
-            free = AddressSequence(without(ranges[position] or [subnet_span], excluded), skipped)
+            is_single_address = subnet_span.first == subnet_span.last
+            named_everywhere = () if is_single_address else named.everywhere[subnet_span.version]
+            assignable = ranges[position] or [subnet_span]
+            free = AddressSequence(without(assignable, excluded), named_everywhere)
             subnet = self._index.subnets[position]
             self.pools.append(SubnetPool(name, subnet, free, blocked, has_range=bool(ranges[position])))
 
@@ -145,7 +152,8 @@ def blocked_addresses(topology: Topology, name: str, subnets: Iterable[AnyNetwor
 def _outermost_subnets(index: SubnetIndex) -> Iterator[AnyNetwork]:
     """Yield the subnets that are not inside another subnet. Validation reports nested subnets separately."""
     for position, subnet in enumerate(index.subnets):
-        if list(index.positions(*_subnet_span(subnet))) == [position]:
+        containing_positions = list(index.positions(*_subnet_span(subnet)))
+        if containing_positions == [position]:  # Only the subnet itself contains all of its addresses.
             yield subnet
 
 
@@ -210,6 +218,7 @@ class SubnetPool:
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
         position = int.from_bytes(digest, "big") % max(size, 1)
         visited = list[int]()
+        # `_skip_to` has one entry for each used address, so the pool is full when it has `size` entries.
         while len(self._skip_to) < size:
             if position not in self._skip_to:
                 text = self._text(self._free[position])

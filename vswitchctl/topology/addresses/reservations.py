@@ -59,6 +59,7 @@ def usable_reservations(reservations: Iterable[Reservation], topology: Topology)
             addresses = tuple(
                 text for text in reservation.addresses if subnets.find(ip_address(strip_prefix_length(text)))
             )
+            # A record of release 0.9.0 has no tenant, and counts for any tenant.
             if addresses and reservation.tenant in ("", network.tenant):
                 yield reservation._replace(network=name, addresses=addresses)
 
@@ -102,15 +103,19 @@ def with_free_addresses(
     in_use = set[tuple[str, str]]()
     for interface in before.endpoints().values():
         in_use.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
-    avoided = {address: mac for address, mac in reserved.items() if address not in in_use}
-    macs = set(map(topology.endpoint_mac, topology.endpoints()))
-    of_declared_nics = [reservation for reservation in reservations if reservation.mac in macs]
+    idle_reserved = {
+        network_and_ip: mac for network_and_ip, mac in reserved.items() if network_and_ip not in in_use
+    }
+    declared_macs = set(map(topology.endpoint_mac, topology.endpoints()))
+    of_declared_nics = [reservation for reservation in reservations if reservation.mac in declared_macs]
     restored = _find_addresses_to_restore(topology, before, of_declared_nics)
     with suppress(NoAddressLeft):
-        return with_chosen_addresses(topology, before, {**avoided, **taken}, restored)
+        return with_chosen_addresses(topology, before, taken={**idle_reserved, **taken}, restored=restored)
     # The addresses do not suffice, so give up the reservations of the NICs that the topology lacks.
-    returning = {address: mac for address, mac in avoided.items() if mac in macs}
-    return with_chosen_addresses(topology, before, {**returning, **taken}, restored)
+    still_reserved = {
+        network_and_ip: mac for network_and_ip, mac in idle_reserved.items() if mac in declared_macs
+    }
+    return with_chosen_addresses(topology, before, taken={**still_reserved, **taken}, restored=restored)
 
 
 def _find_addresses_to_restore(
@@ -118,7 +123,8 @@ def _find_addresses_to_restore(
 ) -> dict[tuple[str, str], list[str]]:
     """Return the addresses that displaced NICs should get back, keyed by network and MAC address.
 
-    These are the addresses that a NIC cannot use in `before`, unless `ip: auto` gave them to an interface.
+    An address is restored if the NIC could not use it in `before`. An address that `ip: auto` has given to
+    an interface in `before` is never restored.
     """
     restored = defaultdict[tuple[str, str], list[str]](list)
     if not reservations:
@@ -139,6 +145,7 @@ def _find_addresses_to_restore(
 
 def oldest_first(reservations: Iterable[Reservation]) -> list[Reservation]:
     """Return only the reservations of displaced NICs, oldest first, as a NIC prefers them."""
+    # `generation` is the topology version that took the addresses away, or 0 if the NIC was not displaced.
     displaced = (reservation for reservation in reservations if reservation.generation)
     return sorted(displaced, key=lambda reservation: reservation.generation)
 
@@ -202,7 +209,8 @@ class JoinedAddresses(NetworkAddresses):
         try:
             return self.choose(holder, mac, kept)
         except Conflict:
-            if reserved and len(self._reservations) > 1:
+            other_nics_have_reservations = any(other_mac != mac for other_mac in self._reservations)
+            if reserved and other_nics_have_reservations:
                 # This NIC's reserved address was given away. If it took another NIC's reserved address,
                 # that NIC would have to do the same on its return, and so on.
                 raise Conflict(DISPLACED.format(" ".join(reserved))) from None

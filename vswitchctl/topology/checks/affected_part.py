@@ -33,6 +33,9 @@ A VM or namespace that sets any other key is always validated. A key that is add
 therefore validated by default.
 """
 
+_NO_ENDPOINT: Final = ""
+"""This name stands for the owner of a link that connects no VM or namespace to the infrastructure."""
+
 
 class _Endpoint(NamedTuple):
     """A VM or a namespace with its links.
@@ -62,25 +65,12 @@ class EndpointIndex:
                 nodes[name] = node
             else:
                 infrastructure[name] = node
-        links = defaultdict[str, list[Link]](list)
-        # For each link, the node that it connects to the infrastructure. Links that belong to no VM or
-        # namespace are collected in `links[""]`.
         self.link_owners: list[str] = []
-        for link in topology.links:
-            first, second = link.ends
-            if second in infrastructure:
-                end = first
-            elif first in infrastructure:
-                end = second
-            else:
-                end = ""
-            # Take 'web' from 'web:eth0'. This runs for every link on every write, and `split_end` is slower.
-            name = end.partition(":")[0]
-            links[name if name in nodes else ""].append(link)
-            self.link_owners.append(name)
+        """For each link, the name of the node that it connects to the infrastructure, or `_NO_ENDPOINT`."""
+        links = self._group_links(nodes, infrastructure)
         sections = [getattr(topology, name) for name in LAYOUT_FIELDS if name not in ("nodes", "links")]
         # The context is the whole layout apart from the endpoints and their links.
-        self._context: list[Any] = [infrastructure, links[""], *sections]
+        self._context: list[Any] = [infrastructure, links[_NO_ENDPOINT], *sections]
         self.has_same_context: bool = previous is not None and all(
             map(is_equal_in_order, self._context, previous._context)
         )
@@ -94,6 +84,25 @@ class EndpointIndex:
         self.representatives: Mapping[tuple[str, str], str] = {
             pair: name for name, endpoint in self.endpoints.items() for pair in endpoint.attachments
         }
+
+    def _group_links(
+        self, endpoints: Collection[str], infrastructure: Collection[str]
+    ) -> defaultdict[str, list[Link]]:
+        """Fill `link_owners`, and return the links of each endpoint. `_NO_ENDPOINT` gets all other links."""
+        links = defaultdict[str, list[Link]](list)
+        for link in self.topology.links:
+            first, second = link.ends
+            if second in infrastructure:
+                end = first
+            elif first in infrastructure:
+                end = second
+            else:
+                end = _NO_ENDPOINT
+            # Take 'web' from 'web:eth0'. This runs for every link on every write, and `split_end` is slower.
+            name = end.partition(":")[0]
+            links[name if name in endpoints else _NO_ENDPOINT].append(link)
+            self.link_owners.append(name)
+        return links
 
     def _index_endpoints(
         self,
@@ -140,12 +149,7 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
         for name, endpoint in new.endpoints.items()
         if endpoint.is_ordinary and identifiers.isdisjoint(endpoint.identifiers)
     }
-    # Paths and MTUs depend on the set of bridges at which each network has endpoints.
-    has_same_bridges = old.representatives.keys() == new.representatives.keys()
-    if not has_same_bridges or not all(endpoint.is_ordinary for endpoint in changed):
-        unaffected.difference_update(new.representatives.values())
-    elif any(network.libvirt for network in topology.networks.values()):
-        unaffected.difference_update(_list_spanning_endpoints(new))
+    unaffected.difference_update(_list_needed_representatives(old, new, changed))
     if not unaffected:
         return None
     # Keep the links to unknown nodes, because the checks must report these links.
@@ -156,10 +160,23 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
-def _list_spanning_endpoints(index: EndpointIndex) -> Iterator[str]:
-    """Yield an endpoint on up to two hosts for each network, so that it still spans hosts if it does now.
+def _list_needed_representatives(
+    old: EndpointIndex, new: EndpointIndex, changed: list[_Endpoint]
+) -> Iterator[str]:
+    """Yield the endpoints that validation needs in order to see where each network has endpoints."""
+    # Paths and MTUs depend on the set of bridges at which each network has endpoints.
+    has_same_bridges = old.representatives.keys() == new.representatives.keys()
+    if not has_same_bridges or not all(endpoint.is_ordinary for endpoint in changed):
+        yield from new.representatives.values()
+    elif any(network.libvirt for network in new.topology.networks.values()):
+        yield from _list_spanning_endpoints(new)
 
-    Otherwise, the check of the MTU for joining VMs would warn, and every write would need a complete check.
+
+def _list_spanning_endpoints(index: EndpointIndex) -> Iterator[str]:
+    """Yield up to two endpoints of each network, each on a different host.
+
+    With these, a network that spans hosts also does so in the affected part. Otherwise, the check of the MTU
+    for joining VMs would warn, and every write would need a complete check.
     """
     hosts = defaultdict[str, set[str | None]](set)
     for (network, bridge), name in index.representatives.items():
@@ -170,7 +187,9 @@ def _list_spanning_endpoints(index: EndpointIndex) -> Iterator[str]:
 
 
 def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, links: list[Link]) -> _Endpoint:
-    identifiers = {name, host_name(name), node.domain if isinstance(node, Vm) else name}
+    identifiers = {name, host_name(name)}
+    if isinstance(node, Vm):
+        identifiers.add(node.domain)
     identifiers.update(split_end(end).node for _, end in endpoint_references(node))
     peers = {end: peer for link in links for end, peer in link.ways}
     attachments = []
@@ -192,7 +211,8 @@ def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, link
 
 def _has_only_ordinary_keys(entity: BaseModel) -> bool:
     """Return whether every key outside ORDINARY_KEYS has its default value."""
-    return _other_defaults(type(entity)).items() <= vars(entity).items()
+    defaults = _other_defaults(type(entity))
+    return defaults.items() <= vars(entity).items()  # The operator tests for a subset.
 
 
 @cache

@@ -52,7 +52,9 @@ def physical_networks(topology: Topology) -> set[str]:
     for node in topology.nodes.values():
         if isinstance(node, Uplink):
             names.update(name for name in node.trunk if name not in routed)
-        if (isinstance(node, Uplink) or (isinstance(node, LinuxBridge) and node.external)) and node.network:
+            if node.network:
+                names.add(node.network)
+        elif isinstance(node, LinuxBridge) and node.external and node.network:
             names.add(node.network)
     return names
 
@@ -70,9 +72,8 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
         if name not in physical or (network.libvirt is None and name not in automatic_networks):
             continue
         limits = SpanSet(map(Span.of, (*network.range, *network.reserved)))
-        unlimited = [
-            text for text in network.subnets if ":" not in text and not limits.overlapping(Span.of(text))
-        ]
+        ipv4_subnets = [text for text in network.subnets if ":" not in text]
+        unlimited = [text for text in ipv4_subnets if not limits.overlapping(Span.of(text))]
         if unlimited:
             yield Issue(
                 ("networks", name, "subnets"),
@@ -99,9 +100,11 @@ def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Ite
     reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in topology.networks.items()}
     for end, interface in topology.endpoints().items():
         for address in map(strip_prefix_length, interface.declared_ip):
-            holder = holders.get((interface.network, address), end)
+            holder = holders.get((interface.network, address))
+            if holder is None or holder == end:
+                continue
             holder_interface = topology.interface(holder)
-            if holder == end or holder_interface is None or holder_interface.chosen is None:
+            if holder_interface is None or holder_interface.chosen is None:
                 continue
             if reserved.get(interface.network, SpanSet(())).overlapping(Span.of(address)):
                 continue

@@ -46,7 +46,8 @@ class ChangedLayoutCheck:
 
     def accept(self, topology: Topology) -> None:
         """Record that a complete check of the topology has found no errors and no warnings."""
-        self._last = _ValidLayout(EndpointIndex(topology, self._last.endpoints if self._last else None), ())
+        previous = self._last.endpoints if self._last else None
+        self._last = _ValidLayout(EndpointIndex(topology, previous), warnings=())
 
     def __call__(self, subject: Subject) -> Iterator[Issue]:
         last = self._last
@@ -58,6 +59,7 @@ class ChangedLayoutCheck:
             self._last = last._replace(endpoints=endpoints)
             yield from last.warnings
             return
+        # The check is lazy. Read only its first issues here, and leave the rest to the caller.
         remaining = self._check(subject)
         issues = tuple(islice(remaining, MAX_FINDINGS))
         if len(issues) < MAX_FINDINGS and all(issue.severity == "warning" for issue in issues):

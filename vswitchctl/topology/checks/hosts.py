@@ -124,42 +124,46 @@ def check_tunnel_conflicts(subject: Subject) -> Iterator[Issue]:
     """
     topology = subject.topology
     node_hosts = placement(topology)
-    bridges: dict[tuple[str, str, int], str] = {}
-    members: dict[tuple[str, str], str] = {}
+    # Both mappings keep the first bridge, so a different bridge with the same key is a conflict.
+    bridge_by_host_kind_and_port: dict[tuple[str, str, int], str] = {}
+    bridge_by_overlay_and_host: dict[tuple[str, str], str] = {}
     for end in tunnel_ends(topology):
         host = node_hosts.get(end.bridge)
         if host is None:
             continue
         path: Path = ("links", end.link)
-        occupant = members.setdefault((end.mesh, host), end.bridge) if end.mesh else end.bridge
-        if occupant != end.bridge:
-            message = (
-                f"overlay '{end.mesh}' is already linked to bridge '{occupant}' on host '{host}', and an "
-                "overlay can have only one bridge on each host"
-            )
-            yield Issue(path, message, f"link bridge '{end.bridge}' to bridge '{occupant}' instead")
-            continue
-        occupant = bridges.setdefault((host, end.kind, end.port), end.bridge)
+        overlay = end.mesh
+        if overlay:
+            occupant = bridge_by_overlay_and_host.setdefault((overlay, host), end.bridge)
+            if occupant != end.bridge:
+                message = (
+                    f"overlay '{overlay}' is already linked to bridge '{occupant}' on host '{host}', and an "
+                    "overlay can have only one bridge on each host"
+                )
+                yield Issue(path, message, f"link bridge '{end.bridge}' to bridge '{occupant}' instead")
+                continue
+        occupant = bridge_by_host_kind_and_port.setdefault((host, end.kind, end.port), end.bridge)
         if occupant != end.bridge:
             message = (
                 f"bridge '{occupant}' on host '{host}' already uses UDP port {end.port} for its {end.kind} "
                 "tunnels"
             )
-            where = f"overlay '{end.mesh}'" if end.mesh else "this link"
+            where = f"overlay '{overlay}'" if overlay else "this link"
             yield Issue(path, message, f"set a different UDP port with the key 'port' on {where}")
     yield from _check_duplicate_tunnels(subject)
 
 
 def _check_duplicate_tunnels(subject: Subject) -> Iterator[Issue]:
-    meshes: dict[str, set[str]] = defaultdict(set)
+    overlays_by_bridge: dict[str, set[str]] = defaultdict(set)
     ends = list(tunnel_ends(subject.topology))
     for end in ends:
         if end.mesh:
-            meshes[end.bridge].add(end.mesh)
-    for number in dict.fromkeys(end.link for end in ends if not end.mesh):
+            overlays_by_bridge[end.bridge].add(end.mesh)
+    direct_link_numbers = dict.fromkeys(end.link for end in ends if not end.mesh)
+    for number in direct_link_numbers:
         a, b = subject.topology.links[number].ends
-        for mesh in sorted(meshes[a] & meshes[b]):
-            message = f"bridges '{a}' and '{b}' are already connected by overlay '{mesh}'"
+        for overlay in sorted(overlays_by_bridge[a] & overlays_by_bridge[b]):
+            message = f"bridges '{a}' and '{b}' are already connected by overlay '{overlay}'"
             yield Issue(("links", number), message, "remove this link")
 
 
@@ -169,7 +173,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
     node_hosts = placement(topology)
     tunnel_hosts = {node_hosts[end.bridge] for end in tunnel_ends(topology) if end.bridge in node_hosts}
     seen: dict[str, str] = {}
-    versions: dict[int, str] = {}
+    versions: set[int] = set()
     for name, host in topology.hosts.items():
         path: Path = ("hosts", name)
         if host.address is None:
@@ -183,7 +187,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
             message = f"address {address} is already used by host '{seen[str(address)]}'"
             yield Issue((*path, "address"), message, "give each host a different address")
         seen.setdefault(str(address), name)
-        versions.setdefault(address.version, name)
+        versions.add(address.version)
         if len(versions) > 1 and name in tunnel_hosts:
             message = "a tunnel cannot connect a host with an IPv4 address to a host with an IPv6 address"
             yield Issue((*path, "address"), message, "use the same IP version for the addresses of all hosts")
@@ -209,6 +213,7 @@ def _check_underlay(host: Host, path: Path) -> Iterator[Issue]:
         )
         yield Issue((*path, "routes"), message, "add 'underlay' to the host, or remove 'routes'")
     for number, route in enumerate(host.routes):
+        # The caller skips a host without an address, so the fallback '::' only satisfies the type checker.
         if ip_address(route.via) not in ip_interface(host.address or "::").network:
             message = f"next hop {route.via} is not in the subnet of the host's address"
             yield Issue(

@@ -6,7 +6,6 @@ report duplicate links and missing links.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 
 from vswitchctl.model.document.nodes import external_bridges
@@ -175,33 +174,30 @@ def check_endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
 
     An interface belongs to a single veth pair, and an uplink is a port of a single bridge.
     """
-    count: Counter[str] = Counter()
-    bridges: dict[str, str] = {}
-    names: set[str] = set()
+    first_peers: dict[str, str] = {}
+    seen_links: set[str] = set()
     for wired in subject.wired:
-        if link_name(wired.link) in names:
-            continue
-        names.add(link_name(wired.link))
+        name = link_name(wired.link)
+        if name in seen_links:
+            continue  # `check_duplicate_links` reports this link.
+        seen_links.add(name)
         for end, node, peer in wired.nodes:
             if not isinstance(node, EndpointNode | Uplink) or peer == end:
                 continue
-            count[end] += 1
-            if count[end] > 1:
-                if isinstance(node, Uplink):
-                    message = (
-                        f"uplink '{end}' is already linked to '{bridges[end]}', and cannot have a second link"
-                    )
-                    remedy = (
-                        "remove this link, or add another uplink, because each uplink can have only one link"
-                    )
-                else:
-                    message = (
-                        f"interface '{end}' is already linked to '{bridges[end]}', and cannot have a second "
-                        "link"
-                    )
-                    remedy = "remove this link, or add another interface for the link"
-                yield Issue(wired.path, message, remedy)
-            bridges.setdefault(end, peer)
+            if end in first_peers:
+                yield _second_link_issue(wired.path, node, end, first_peers[end])
+            else:
+                first_peers[end] = peer
+
+
+def _second_link_issue(path: Path, node: Node, end: str, first_peer: str) -> Issue:
+    if isinstance(node, Uplink):
+        message = f"uplink '{end}' is already linked to '{first_peer}', and cannot have a second link"
+        remedy = "remove this link, or add another uplink, because each uplink can have only one link"
+    else:
+        message = f"interface '{end}' is already linked to '{first_peer}', and cannot have a second link"
+        remedy = "remove this link, or add another interface for the link"
+    return Issue(path, message, remedy)
 
 
 def check_missing_links(subject: Subject) -> Iterator[Issue]:
@@ -288,8 +284,8 @@ def check_linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
 def check_networks_connected(subject: Subject) -> Iterator[Issue]:
     """Warn about each network in which some endpoints, or VMs that join, have no path to each other.
 
-    External Linux bridges may be connected outside the topology. Parts that all have one need no link, and a
-    link between them may close a loop.
+    External Linux bridges may be connected outside the topology. If every part of a network has such a
+    bridge, the parts need no link, and a link between them may close a loop.
     """
     if subject.lacks("links") or subject.lacks("nodes") or subject.lacks("networks"):
         return
@@ -299,12 +295,12 @@ def check_networks_connected(subject: Subject) -> Iterator[Issue]:
     for name in subject.topology.networks:
         parts = subject.partitions(name)
         external = external_bridges(subject.topology.nodes, name) if has_external else []
-        yield from _check_external_loops(subject, name, [part.intersection(external) for part in parts])
-        if len(parts) > 1 and any(part.isdisjoint(external) for part in parts):
+        external_by_part = [part.intersection(external) for part in parts]
+        yield from _check_external_loops(subject, name, external_by_part)
+        if len(parts) > 1 and not all(external_by_part):
             listed = " | ".join(list_some(sorted(part)) for part in parts[:MAX_LISTED_PARTS])
-            listed += (
-                f" | and {len(parts) - MAX_LISTED_PARTS:,} more" if len(parts) > MAX_LISTED_PARTS else ""
-            )
+            if len(parts) > MAX_LISTED_PARTS:
+                listed += f" | and {len(parts) - MAX_LISTED_PARTS:,} more"
             message = (
                 f"network '{name}' is split into {len(parts)} parts that have no path between them: {listed}"
             )
@@ -321,9 +317,11 @@ def _check_joining_bridges(subject: Subject, network: str, external: list[str]) 
         return
     part_of = subject.partitions.part_of(network)
     switches = [*subject.wires.attached.get(network, {}).values(), *external, *joining]
+    # The first switch that can carry the network stands for the rest of the network. A part with an
+    # external bridge counts as connected too.
     first = next(switch for switch in switches if part_of(switch) is not None)
-    reached = {part_of(switch) for switch in (first, *external)}
-    cut_off = [bridge for bridge in joining if part_of(bridge) not in reached]
+    connected_parts = {part_of(switch) for switch in (first, *external)}
+    cut_off = [bridge for bridge in joining if part_of(bridge) not in connected_parts]
     if cut_off:
         message = (
             f"VMs can join network '{network}' on bridges that have no path to bridge '{first}' in that "
@@ -336,7 +334,11 @@ def _check_joining_bridges(subject: Subject, network: str, external: list[str]) 
 def _check_external_loops(subject: Subject, network: str, groups: list[frozenset[str]]) -> Iterator[Issue]:
     """Warn if the links of the topology connect the external Linux bridges of several hosts."""
     for bridges in groups:
-        if len(bridges) > 1 and len(set(map(placement(subject.topology).get, bridges))) > 1:
+        if len(bridges) < 2:
+            continue
+        node_hosts = placement(subject.topology)
+        hosts = {node_hosts.get(bridge) for bridge in bridges}
+        if len(hosts) > 1:
             message = (
                 f"the topology connects these external Linux bridges of network '{network}': "
                 f"{list_some(sorted(bridges))}. If they are on the same physical LAN, this is a loop that "

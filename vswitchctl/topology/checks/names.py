@@ -9,7 +9,7 @@ from typing import Final
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Uplink, Vm
+from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Node, Uplink, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 
@@ -64,30 +64,41 @@ def device_problem(name: str) -> tuple[str, str] | None:
 def check_device_names(subject: Subject) -> Iterator[Issue]:
     """Check the device names of bridges, uplinks, underlay devices and namespace interfaces."""
     for name, node in subject.topology.nodes.items():
-        problem = None
-        path: Path = ("nodes", name)
-        if isinstance(node, LinuxBridge) and node.device is not None:
-            problem = device_problem(node.device)
-            path = (*path, "device")
-            if not node.external:
-                problem = "only an external Linux bridge can have this key", "name the node after the device"
-        elif isinstance(node, Bridge | LinuxBridge):
-            problem = device_problem(name)
-        elif isinstance(node, Uplink):
-            problem = next(filter(None, map(device_problem, node.interfaces)), None)
-            path = (*path, "interface")
-        if problem:
-            yield Issue(path, *problem)
+        yield from _check_node_device(name, node)
     for name, host in subject.topology.hosts.items():
-        problem = device_problem(host.underlay) if host.underlay is not None else None
-        if problem:
-            yield Issue(("hosts", name, "underlay"), *problem)
+        if host.underlay is not None:
+            yield from _check_device_name(host.underlay, ("hosts", name, "underlay"))
     for placed in subject.interfaces:
         if isinstance(placed.node, Vm):
             continue  # Skip VMs, whose interfaces are named by MAC address.
-        problem = device_problem(str(placed.path[-1]))
-        if problem:
-            yield Issue(placed.path, *problem)
+        interface_name = str(placed.path[-1])
+        yield from _check_device_name(interface_name, placed.path)
+
+
+def _check_node_device(name: str, node: Node) -> Iterator[Issue]:
+    """Report at most one problem with the device names of a node."""
+    if isinstance(node, LinuxBridge) and node.device is not None:
+        path = ("nodes", name, "device")
+        if node.external:
+            yield from _check_device_name(node.device, path)
+        else:
+            yield Issue(
+                path, "only an external Linux bridge can have this key", "name the node after the device"
+            )
+    elif isinstance(node, Bridge | LinuxBridge):
+        yield from _check_device_name(name, ("nodes", name))
+    elif isinstance(node, Uplink):
+        for device in node.interfaces:
+            if device_problem(device):
+                yield from _check_device_name(device, ("nodes", name, "interface"))
+                return
+
+
+def _check_device_name(device: str, path: Path) -> Iterator[Issue]:
+    problem = device_problem(device)
+    if problem:
+        message, remedy = problem
+        yield Issue(path, message, remedy)
 
 
 def check_external_namespaces(subject: Subject) -> Iterator[Issue]:
@@ -104,6 +115,7 @@ def check_bridge_devices(subject: Subject) -> Iterator[Issue]:
     if not renamed:
         return
     hosts = placement(subject.topology)
+    # This maps (host, device) to the node that uses the device.
     users: dict[tuple[str | None, str], str] = {}
     for name, node in nodes.items():
         if isinstance(node, Uplink):
