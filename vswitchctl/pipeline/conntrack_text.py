@@ -28,8 +28,8 @@ _SIDE = r"\(src=([0-9a-f.:]+),dst=([0-9a-f.:]+),sport=([0-9]{1,5}),dport=([0-9]{
 _TCP_OR_UDP_LINE = re.compile(rf"(tcp|udp),orig={_SIDE},reply={_SIDE}(.*)")
 """The most common format of a conntrack entry, which has TCP or UDP ports and no counters."""
 
-_PAIRS = re.compile(_ATTRIBUTES)
-_PAIR = re.compile(r",(\w+)=(\([^()]*\)|[^,()]*)")
+_ALL_ATTRIBUTES = re.compile(_ATTRIBUTES)
+_ONE_ATTRIBUTE = re.compile(r",(\w+)=(\([^()]*\)|[^,()]*)")
 _STATE = re.compile(r"[A-Z][A-Z0-9_]{0,31}")
 
 _MAX_PORT = 0xFFFF
@@ -103,9 +103,9 @@ def _parse_any_format(line: str) -> Connection:
 
 @function_cache(maxsize=1024)
 def _parse_attributes(text: str) -> _Attributes:
-    if not _PAIRS.fullmatch(text):
+    if not _ALL_ATTRIBUTES.fullmatch(text):
         raise ValueError(f"cannot parse the end of a conntrack entry: {text[:200]!r}")
-    attributes = dict(_PAIR.findall(text))
+    attributes = dict(_ONE_ATTRIBUTE.findall(text))
     return _Attributes(
         zone=_parse_number(attributes, "zone", _MAX_ZONE),
         timeout=_parse_number(attributes, "timeout", _MAX_WORD) if "timeout" in attributes else None,

@@ -136,8 +136,9 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
     for name, rules in topology.acls.items():
         owner = Owner(topology.name, Section.ACLS.id(name))
         sequence_numbers = rule_sequence_numbers(topology.acls, places, name)
-        for number, (rule, place) in enumerate(zip(rules, sequence_numbers, strict=True), 1):
-            yield AclCookie(name, number, rule, cookie(owner, place))
+        # The cookie holds the rule's sequence number, which stays the same when the rule's position changes.
+        for position, (rule, sequence_number) in enumerate(zip(rules, sequence_numbers, strict=True), 1):
+            yield AclCookie(acl=name, number=position, rule=rule, cookie=cookie(owner, sequence_number))
 
 
 def default_deny_cookies(rules: Iterable[AclCookie]) -> dict[int, int]:
@@ -158,12 +159,13 @@ def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
     Each object, such as a network or an ACL, has one entry, whose cookie has rule number 0. Each ACL rule has
     an additional entry, with a name such as 'acls/web/3'.
     """
-    owners = (Owner(topology.name, entity) for entity in entities(topology))
-    rules = {
+    rule_owners = {
         rule.cookie: Owner(topology.name, Section.ACLS.part(rule.acl, rule.number))
         for rule in rules_of(topology, places)
     }
-    return {_hash_owner(owner): owner for owner in owners} | rules
+    objects = (Owner(topology.name, entity) for entity in entities(topology))
+    object_owners = {_hash_owner(owner): owner for owner in objects}
+    return object_owners | rule_owners
 
 
 def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None:
@@ -176,8 +178,8 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
     if owner is None:
         return None
     # An ACL rule has an entry of its own, whose name ends in the rule's position, as in 'acls/web/3'.
-    rule_owner = owners.get(value, owner)
-    if rule_owner is not owner:
+    rule_owner = owners.get(value) if rule_number(value) else None
+    if rule_owner is not None:
         return owner, int(split_entity(rule_owner.entity).last_part)
     if is_blocked(value) or is_default_deny(value):
         return owner, 0

@@ -55,7 +55,7 @@ _CURRENT_FLOW_COUNT = re.compile(r"\s+flows\s+: \(current (?P<count>\d+)\)")
 #       tap0 1/3: (system)
 _DATAPATH_WITH_COUNTERS = re.compile(r"(?P<type>netdev|system)@ovs-(?P=type): ")
 _BRIDGE = re.compile(r"  (?P<name>\S+):")
-_PORT = re.compile(r"    (\S+) (\d+)/(\d+): \(.*")
+_PORT = re.compile(r"    (?P<device>\S+) (?P<ofport>\d+)/(?P<datapath_port>\d+): \(.*")
 
 # In 'ipv4(src=10.0.0.0/255.0.0.0)', `_GROUP` finds 'ipv4' and its content. `_PART` finds 'src' and its mask.
 _GROUP = re.compile(r"(\w+)\(([^()]*)\)")
@@ -198,8 +198,8 @@ def _mask_text(mask: str) -> str:
     except ValueError:
         return mask
     length = int(address).bit_count()
-    bits = address.max_prefixlen
-    prefix_mask = (1 << bits) - (1 << (bits - length))
+    host_bits = address.max_prefixlen - length
+    prefix_mask = ((1 << length) - 1) << host_bits
     return str(length) if int(address) == prefix_mask else ""
 
 

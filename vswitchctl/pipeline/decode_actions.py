@@ -32,12 +32,18 @@ _NAT_SRC = 1
 _NAT_DST = 2
 _NAT_PERSISTENT = 4
 
-_NAT_BOUNDS = ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2))
-"""The presence bit and the size of the minimum and the maximum IPv4 address, IPv6 address and port."""
+# A NAT action has a bit for each bound that it contains. These are the bits of the minimum and the maximum.
+_NAT_IPV4_BOUNDS = (1, 2)
+_NAT_IPV6_BOUNDS = (4, 8)
+_NAT_PORT_BOUNDS = (16, 32)
+
+_CT_FLAG_NAMES = {1: "commit", 2: "force"}
+_CT_HELPER_NAMES = {21: "ftp", 69: "tftp"}
 
 # The property types of a controller action.
 _CONTROLLER_USERDATA = 3
 _CONTROLLER_METER_ID = 5
+_METER_PROPERTY_BYTES = 8
 
 # The constants of a learn action: a flag, and two kinds of flow_mod_spec. The third kind is a match.
 _LEARN_DELETE_LEARNED = 2
@@ -55,20 +61,32 @@ def actions_text(data: bytes) -> str:
         # An action starts with its type and its length, of 2 bytes each, and has at least 8 bytes.
         length = int.from_bytes(data[2:4], "big")
         action = data[: max(length, 8)]
-        texts.append(_decode_action(action, complete=8 <= length <= len(data)))
+        is_complete = 8 <= length <= len(data)
+        texts.append(_decode_action(action) if is_complete else _hexadecimal(action))
         data = data[len(action) :]
     return ",".join(texts)
 
 
-def _decode_action(action: bytes, complete: bool) -> str:
-    kind = int.from_bytes(action[:2], "big")
+def _decode_action(action: bytes) -> str:
     try:
-        decode = _ACTIONS.get(kind) if complete else None
-        if kind == _EXPERIMENTER and complete and unpack_from(">I", action, 4)[0] == NICIRA:
-            decode = _NICIRA.get(unpack_from(">H", action, 8)[0])
-        return decode(action) if decode else f"action:0x{action.hex()}"
-    except (StructError, KeyError, ValueError):
-        return f"action:0x{action.hex()}"
+        decode = _find_decoder(action)
+        return decode(action)
+    except (StructError, KeyError, ValueError):  # The action is truncated, unknown or invalid.
+        return _hexadecimal(action)
+
+
+def _find_decoder(action: bytes) -> Callable[[bytes], str]:
+    """Return the function that decodes an action. Raises KeyError if the action is unknown."""
+    kind = int.from_bytes(action[:2], "big")
+    if kind == _EXPERIMENTER:
+        vendor, subtype = unpack_from(">IH", action, 4)
+        if vendor == NICIRA:
+            return _NICIRA[subtype]
+    return _ACTIONS[kind]
+
+
+def _hexadecimal(action: bytes) -> str:
+    return f"action:0x{action.hex()}"
 
 
 def _find_field(header: int) -> Field:
@@ -91,7 +109,7 @@ def _read_subfield(action: bytes, start: int, width: int) -> str:
     return _subfield(header, offset, width)
 
 
-def _ofs_nbits(header: int, packed: int) -> str:
+def _packed_subfield(header: int, packed: int) -> str:
     """Format a subfield. The low 6 bits of `packed` hold the width minus 1, and the rest the offset."""
     return _subfield(header, packed >> 6, (packed & 0x3F) + 1)
 
@@ -121,7 +139,7 @@ def _set_field(action: bytes) -> str:
 
 def _load(action: bytes) -> str:
     packed, header, value = unpack_from(">HIQ", action, 10)
-    return f"load:{value:#x}->{_ofs_nbits(header, packed)}"
+    return f"load:{value:#x}->{_packed_subfield(header, packed)}"
 
 
 def _move(action: bytes) -> str:
@@ -135,7 +153,7 @@ def _resubmit(action: bytes) -> str:
 
 def _output_reg(action: bytes) -> str:
     packed, header = unpack_from(">HI", action, 10)
-    return f"output:{_ofs_nbits(header, packed)}"
+    return f"output:{_packed_subfield(header, packed)}"
 
 
 def _conjunction(action: bytes) -> str:
@@ -154,16 +172,21 @@ def _nat(action: bytes) -> str:
     """
     flags, present = unpack_from(">HH", action, 12)
     offset = 16
-    bounds = list[int | str]()
-    for bit, length in _NAT_BOUNDS:
+    address_bounds = []
+    for bits, length in ((_NAT_IPV4_BOUNDS, 4), (_NAT_IPV6_BOUNDS, 16)):
+        for bit in bits:
+            if present & bit:
+                address_bounds.append(str(ip_address(action[offset : offset + length])))
+                offset += length
+    port_bounds = []
+    for bit in _NAT_PORT_BOUNDS:
         if present & bit:
-            value = action[offset : offset + length]
-            offset += length
-            bounds.append(int.from_bytes(value) if length == 2 else str(ip_address(value)))
+            port_bounds.append(str(int.from_bytes(action[offset : offset + 2])))
+            offset += 2
     if not flags & (_NAT_SRC | _NAT_DST):
         return "nat"
-    addresses = "-".join(bound for bound in bounds if isinstance(bound, str))
-    ports = "-".join(str(bound) for bound in bounds if isinstance(bound, int))
+    addresses = "-".join(address_bounds)
+    ports = "-".join(port_bounds)
     if ports and ":" in addresses:
         addresses = f"[{addresses}]"
     direction = "src" if flags & _NAT_SRC else "dst"
@@ -176,36 +199,41 @@ def _nat(action: bytes) -> str:
 
 
 def _ct(action: bytes) -> str:
-    flags, source, zone, table = unpack_from(">HIHB", action, 10)
-    words = [word for bit, word in ((1, "commit"), (2, "force")) if flags & bit]
+    flags, zone_field, zone, table, helper = unpack_from(">HIHB3xH", action, 10)
+    words = [name for bit, name in _CT_FLAG_NAMES.items() if flags & bit]
     if table != _NO_TABLE:
         words.append(f"table={table}")
-    words.append(f"zone={_ofs_nbits(source, zone) if source else zone}")
-    inner = action[24:]
-    if inner[8:10] == _NAT_SUBTYPE:
-        length = unpack_from(">H", inner, 2)[0]
-        words.append(actions_text(inner[:length]))
-        inner = inner[length:]
-    if inner:
-        words.append(f"exec({actions_text(inner)})")
-    (helper,) = unpack_from(">H", action, 22)
+    # If the zone is read from a field, `zone` selects the bits of that field. Otherwise, it is the number.
+    words.append(f"zone={_packed_subfield(zone_field, zone) if zone_field else zone}")
+    nested_actions = action[24:]
+    first_subtype = nested_actions[8:10]
+    if first_subtype == _NAT_SUBTYPE:
+        (nat_length,) = unpack_from(">H", nested_actions, 2)
+        words.append(actions_text(nested_actions[:nat_length]))
+        nested_actions = nested_actions[nat_length:]
+    if nested_actions:
+        words.append(f"exec({actions_text(nested_actions)})")
     if helper:
-        helper_name = {21: "ftp", 69: "tftp"}.get(helper, helper)
-        words.append(f"alg={helper_name}")
+        words.append(f"alg={_CT_HELPER_NAMES.get(helper, helper)}")
     return f"ct({','.join(words)})"
 
 
 def _controller(action: bytes) -> str:
     """Decode a controller action. Raises KeyError for properties other than userdata and a meter ID."""
-    kind, length = unpack_from(">HH", action, 16)
-    if kind != _CONTROLLER_USERDATA or not 4 <= length <= len(action) - 16:
+    # A property has a type, a length that includes these 4 bytes, a value, and padding to a multiple of 8.
+    properties = action[16:]
+    kind, length = unpack_from(">HH", properties)
+    if kind != _CONTROLLER_USERDATA or not 4 <= length <= len(properties):
         raise KeyError(kind)
+    userdata = properties[4:length].hex(".")
     padded_length = (length + 7) // 8 * 8
-    rest = action[16 + padded_length :]
-    if rest and (len(rest) != 8 or unpack_from(">HH", rest) != (_CONTROLLER_METER_ID, 8)):
+    rest = properties[padded_length:]
+    if not rest:
+        return f"controller(userdata={userdata})"
+    kind, length, meter_id = unpack_from(">HHI", rest)
+    if kind != _CONTROLLER_METER_ID or length != _METER_PROPERTY_BYTES or len(rest) != length:
         raise KeyError(kind)
-    meter = f",meter_id={int.from_bytes(rest[4:], 'big')}" if rest else ""
-    return f"controller(userdata={action[20 : 16 + length].hex('.')}{meter})"
+    return f"controller(userdata={userdata},meter_id={meter_id})"
 
 
 def _output_trunc(action: bytes) -> str:
@@ -228,13 +256,12 @@ def _multipath(action: bytes) -> str:
     # 4 stands for nw_src, and 0 for modulo_n.
     if (fields, algorithm) != (4, 0):
         raise KeyError(fields)
-    return f"multipath(nw_src,{basis},modulo_n,{max_link + 1},{argument},{_ofs_nbits(header, packed)})"
+    return f"multipath(nw_src,{basis},modulo_n,{max_link + 1},{argument},{_packed_subfield(header, packed)})"
 
 
-def _learn(action: bytes, specs_at: int = 32) -> str:
+def _learn(action: bytes, specs_at: int = 32, limit: int = 0) -> str:
+    """Decode a learn action whose flow_mod_spec entries begin at byte `specs_at`."""
     idle, hard, priority, cookie, flags, table = unpack_from(">HHHQHB", action, 10)
-    # Only the longer variant of the action (NXAST_LEARN2) has a limit.
-    limit = unpack_from(">I", action, 32)[0] if specs_at > 32 else 0
     head = [f"table={table}"]
     timeouts = (("idle_timeout", idle), ("hard_timeout", hard))
     head += [f"{name}={seconds}" for name, seconds in timeouts if seconds]
@@ -248,7 +275,9 @@ def _learn(action: bytes, specs_at: int = 32) -> str:
 
 
 def _learn2(action: bytes) -> str:
-    return _learn(action, specs_at=40)
+    """Decode the longer variant of the learn action (NXAST_LEARN2), which adds a limit."""
+    (limit,) = unpack_from(">I", action, 32)
+    return _learn(action, specs_at=40, limit=limit)
 
 
 def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
@@ -260,6 +289,7 @@ def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
         (header,) = unpack_from(">H", action, offset)
         if not header:
             return
+        # From the lowest bit, the header has 11 bits of width, 2 bits of kind, and a flag for a constant.
         width = header & 0x7FF
         kind = (header >> 11) & 3
         immediate = (header >> 13) & 1

@@ -53,7 +53,7 @@ class _FieldMatch:
         self.mask = 0
         self.base = 0
         self.terms: list[Term] = []
-        self.limit: list[tuple[str, int]] = []
+        self.allowed_bits: list[tuple[str, int]] = []
 
     def add(self, value: int | Var, mask: int, offset: int) -> None:
         shifted = mask << offset
@@ -64,7 +64,7 @@ class _FieldMatch:
         self.mask |= shifted
         if isinstance(value, Var):
             self.terms.append(Term(value.name, offset))
-            self.limit.append((value.name, mask))
+            self.allowed_bits.append((value.name, mask))
         elif value & ~mask:
             raise InternalError(
                 f"value {value:#x} of field '{self.field.name}' has bits outside the mask {mask:#x}"
@@ -82,7 +82,7 @@ class _FieldMatch:
             raise InternalError(f"field '{field.name}' cannot be matched with a mask")
         yield (field.header if is_full else field.masked_header).to_bytes(4, "big") + field.experimenter
         if self.terms:
-            yield Number(field.length, self.base, tuple(self.terms), tuple(self.limit))
+            yield Number(field.length, self.base, terms=tuple(self.terms), limit=tuple(self.allowed_bits))
         else:
             yield self.base.to_bytes(field.length, "big")
         if not is_full:
@@ -175,7 +175,11 @@ def _encode_meter(table: Table, meter: int | Var | None) -> list[Part]:
         return []
     if "meter" not in table.sets:
         raise InternalError(f"table '{table.name}' does not allow a meter")
-    return [_METER.to_bytes(2, "big") + (8).to_bytes(2, "big"), *number(4, meter, limit=0xFFFFFFFF)]
+    return [_instruction_header(_METER, length=8), *number(4, meter, limit=0xFFFFFFFF)]
+
+
+def _instruction_header(kind: int, length: int) -> bytes:
+    return kind.to_bytes(2, "big") + length.to_bytes(2, "big")
 
 
 def _encode_instructions(actions: Sequence[Action], goto: Table | None) -> list[Part]:
@@ -187,9 +191,10 @@ def _encode_instructions(actions: Sequence[Action], goto: Table | None) -> list[
             raise InternalError(
                 f"a flow is too large for an OpenFlow message: its {len(actions)} actions need {length} bytes"
             )
-        parts += [_APPLY_ACTIONS.to_bytes(2, "big") + length.to_bytes(2, "big") + bytes(4), *body]
+        padding = bytes(4)
+        parts += [_instruction_header(_APPLY_ACTIONS, length) + padding, *body]
     if goto is not None:
-        parts += pad([_GOTO_TABLE.to_bytes(2, "big") + (8).to_bytes(2, "big") + bytes([goto.id])])
+        parts += pad([_instruction_header(_GOTO_TABLE, length=8) + bytes([goto.id])])
     return parts
 
 
@@ -224,7 +229,7 @@ class _TemplateBase:
 
 
 def _raise_invalid_row(
-    tables: str, names: Sequence[str], limits: Sequence[int], row: Sequence[int]
+    tables: str, names: Sequence[str], forbidden_masks: Sequence[int], row: Sequence[int]
 ) -> NoReturn:
     """Raise InternalError because a template received the wrong number of values or an oversized value."""
     if len(row) != len(names):
@@ -233,7 +238,9 @@ def _raise_invalid_row(
             f"these variables: {', '.join(names)}"
         )
     oversized = [
-        (name, value) for name, value, limit in zip(names, row, limits, strict=True) if value & limit
+        (name, value)
+        for name, value, forbidden in zip(names, row, forbidden_masks, strict=True)
+        if value & forbidden
     ]
     name, value = oversized[0]
     raise InternalError(
@@ -294,7 +301,7 @@ class Template(_TemplateBase):
     def __call__(self, cookie: int, **values: int) -> Flow:
         """Encode one flow. Raises InternalError if a variable is missing, unknown or too large."""
         row = self._row(cookie, values)
-        if any(map(and_, row, self._forbidden_masks)):
+        if any(map(and_, row, self._forbidden_masks)):  # A value has one of its forbidden bits set.
             _raise_invalid_row(self._tables, self._names, self._forbidden_masks, row)
         data = self._layout.one(row)
         return Flow(data[: self._key_size], data[self._key_size :])
@@ -316,9 +323,14 @@ class Template(_TemplateBase):
         # it produces the cookie and the instructions that all flows share.
         values[name] = reduce(or_, column, 0)
         _, shared_value = self(cookie, **values)
-        row = zip(self._names, self._row(cookie, values), strict=True)
-        columns = [column if variable == name else (value,) * len(column) for variable, value in row]
-        return [(data[: self._key_size], shared_value) for data in self._layout.many(columns, len(column))]
+        row = self._row(cookie, values)
+        count = len(column)
+        # Every other variable has the same value in all flows.
+        columns = [
+            column if variable == name else (value,) * count
+            for variable, value in zip(self._names, row, strict=True)
+        ]
+        return [(data[: self._key_size], shared_value) for data in self._layout.many(columns, count)]
 
     @cached_property
     def _outside_match(self) -> frozenset[str]:
@@ -337,13 +349,11 @@ class Template(_TemplateBase):
                 f"has {len(columns)} (names of the required values: {', '.join(self._names)})"
             )
         # The bitwise OR of a column has a forbidden bit if any value in the column has one.
-        if any(
-            reduce(or_, column) & bits for column, bits in zip(columns, self._forbidden_masks, strict=True)
-        ):
-            invalid_rows = (
-                row for row in zip(*columns, strict=True) if any(map(and_, row, self._forbidden_masks))
-            )
-            _raise_invalid_row(self._tables, self._names, self._forbidden_masks, next(invalid_rows))
+        column_bits = (reduce(or_, column) for column in columns)
+        if any(map(and_, column_bits, self._forbidden_masks)):
+            for row in zip(*columns, strict=True):  # Find the first invalid row for the error message.
+                if any(map(and_, row, self._forbidden_masks)):
+                    _raise_invalid_row(self._tables, self._names, self._forbidden_masks, row)
         packed = self._layout.many(columns, len(columns[0]))
         return {data[: self._key_size]: data[self._key_size :] for data in packed}
 
@@ -388,10 +398,10 @@ def _variable_names(
     match: Match, actions: Sequence[Action], *meter_and_priority: int | Var | None
 ) -> tuple[str, ...]:
     """Return the names of a flow template's variables, in order of first appearance."""
-    values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
-    matched = [value.name for value in values if isinstance(value, Var)]
-    extras = [extra.name for extra in meter_and_priority if isinstance(extra, Var)]
-    return tuple(dict.fromkeys([*matched, *names(actions), *extras]))
+    without_masks = (value[0] if isinstance(value, tuple) else value for value in match.values())
+    in_match = [value.name for value in without_masks if isinstance(value, Var)]
+    in_meter_and_priority = [value.name for value in meter_and_priority if isinstance(value, Var)]
+    return tuple(dict.fromkeys([*in_match, *names(actions), *in_meter_and_priority]))
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:

@@ -104,10 +104,9 @@ OXM = 0x8000
 """The OXM class of the standard OpenFlow fields (OFPXMC_OPENFLOW_BASIC)."""
 
 # The OXM classes of extension fields. See ovs-fields(7).
-# NXM_OF and NXM_NX contain the Nicira extensions, and ERICOXM_OF contains fields for neighbour discovery.
-OF = 0x0000
-NXM = 0x0001
-ERIC = 0x1000
+OF = 0x0000  # NXM_OF has the Nicira forms of the standard fields.
+NXM = 0x0001  # NXM_NX has the Nicira extensions.
+ERIC = 0x1000  # ERICOXM_OF has fields for neighbour discovery.
 
 
 # An OXM header has 16 bits of class, 7 bits of field number, the mask flag and 8 bits of length.
@@ -172,7 +171,7 @@ class Prerequisite:
 
     field: str
     values: frozenset[int]
-    mask: int = -1
+    mask: int = -1  # In -1, all bits are set.
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -68,6 +68,7 @@ _ADDRESSES = {
     "arp_tpa": "ARP target",
 }
 _REGISTER = re.compile(r"(reg\d+|metadata|ct_mark|in_port_oxm)(?:\[(?:(\d+)(?:\.\.(\d+))?)?\])?")
+"""Matches 'reg2', 'reg2[]', 'reg2[4]' or 'reg2[8..15]'. The groups are the name, the first and last bit."""
 
 
 def table_word(number: int) -> str:
@@ -98,14 +99,15 @@ def _field_words(name: str, value: str, names: Names) -> str:
 def _register_words(name: str, text: str, names: Names) -> str:
     value, _, mask = text.partition("/")
     number = _parse_number(value)
-    mask_bits = _parse_number(mask) if mask else -1  # Without a mask, all bits are matched.
-    parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & mask_bits]
+    matched_bits = _parse_number(mask) if mask else -1  # Without a mask, all bits are matched.
+    in_register = (bits for bits in REGISTERS.values() if bits.field.name == name)
+    ranges = [bits for bits in in_register if bits.mask & matched_bits]
     # `DNS_NAME` shares its register with the next hop, and only its mask tells them apart.
-    if (name, mask_bits) == (DNS_NAME.field.name, DNS_NAME.mask):
-        parts = [DNS_NAME]
-    if not parts:
+    if name == DNS_NAME.field.name and matched_bits == DNS_NAME.mask:
+        ranges = [DNS_NAME]
+    if not ranges:
         return f"{name} {text}"
-    return ", ".join(_value_words(bits, (number & bits.mask) >> bits.offset, names) for bits in parts)
+    return ", ".join(_value_words(bits, (number & bits.mask) >> bits.offset, names) for bits in ranges)
 
 
 def _value_words(bits: Bits, value: int, names: Names) -> str:
@@ -129,35 +131,35 @@ def _plain_value_words(bits: Bits, value: int) -> str:
     return f"{bits.name} {value}"
 
 
-_CT_STATE_FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
-_CT_STATE_WORDS = (
-    "new",
-    "established",
-    "related",
-    "reply",
-    "invalid",
-    "tracked",
-    "source-translated",
-    "destination-translated",
-)
+_CT_STATE_WORDS = {
+    "new": "new",
+    "est": "established",
+    "rel": "related",
+    "rpl": "reply",
+    "inv": "invalid",
+    "trk": "tracked",
+    "snat": "source-translated",
+    "dnat": "destination-translated",
+}
+"""The word for each flag of ct_state, in the order of the flags' bits, starting at bit 0."""
 
 
 def _state_bits(text: str, sign: str) -> int:
     """Return the bits of the ct_state flags that have this sign in a text such as '+trk-inv'."""
-    return sum(1 << bit for bit, name in enumerate(_CT_STATE_FLAGS) if f"{sign}{name}" in text)
+    return sum(1 << bit for bit, flag in enumerate(_CT_STATE_WORDS) if f"{sign}{flag}" in text)
 
 
 def _state_words(text: str) -> str:
     """Describe a ct_state match in words. The input is either 'value/mask' or flags such as '+trk-inv'."""
     value, _, mask = text.partition("/")
-    if value[:1] in "+-":
+    if not value or value.startswith(("+", "-")):
         flags = _state_bits(text, "+")
         mask_bits = flags | _state_bits(text, "-")
     else:
         flags = _parse_number(value)
         mask_bits = _parse_number(mask)
     words = []
-    for bit, word in enumerate(_CT_STATE_WORDS):
+    for bit, word in enumerate(_CT_STATE_WORDS.values()):
         if mask_bits & (1 << bit):
             words.append(word if flags & (1 << bit) else f"not {word}")
     return " and ".join(words) or f"ct_state {text}"
@@ -185,7 +187,9 @@ def split_actions(text: str) -> list[str]:
     return [part for part in (*parts, text[start:]) if part]
 
 
-_PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
+_GO_TO_PUNT = rf"resubmit\(,{PUNT.id}\)"
+_SAVE_RULE_COOKIE = r"\w+:0x\w{16}->" + PUNT_RULE.field.name + r"(\[\])?"  # As in 'load:0x76...->metadata[]'.
+_PUNT_DETAIL = re.compile(f"{_GO_TO_PUNT}|{_SAVE_RULE_COOKIE}")
 """A pattern for the low-level actions that help to send a packet to the daemon.
 
 The readable description of a flow omits these actions, and just says "send to the daemon".
@@ -226,6 +230,7 @@ def _load_words(text: str, names: Names) -> str:
 
 
 _NAT = re.compile(r"\bnat\b(?:\((src|dst)=([^,)]+))?")
+"""Matches 'nat' or 'nat(src=198.51.100.10'. The groups are the side and the address, or both are None."""
 
 
 def _ct_words(match: re.Match[str], _: Names) -> str:
@@ -236,7 +241,7 @@ def _ct_words(match: re.Match[str], _: Names) -> str:
     if table and nat:
         return f"{_nat_words(nat)}, then {table_word(int(table['id']))}"
     if "commit" in split_actions(arguments):
-        marks_as_ended = "0x1->ct_mark[0]" in arguments
+        marks_as_ended = "0x1->ct_mark[0]" in arguments  # Bit 0 of the mark is `ENDED`.
         return "commit the connection as ended" if marks_as_ended else "commit the connection"
     if table:
         return f"send through conntrack, then {table_word(int(table['id']))}"
@@ -305,11 +310,17 @@ def _prefix_formatter(words: str) -> Callable[[str], str]:
     return lambda value: f"{words} {value}"
 
 
+def _port_formatter(words: str) -> Callable[[str], str]:
+    return lambda value: f"{words} {_to_decimal(value)}"
+
+
 _PORT_FIELD_PREFIXES = ("tcp", "udp", "sctp", "ct_tp", "tp")
+
+# Each entry has the name of a match field, and a function that describes the field's value.
 _FIELD_FORMATTERS: dict[str, Callable[[str], str]] = {
     **{name: _prefix_formatter(words) for name, words in _ADDRESSES.items()},
-    **{f"{kind}_dst": lambda value: f"to port {_to_decimal(value)}" for kind in _PORT_FIELD_PREFIXES},
-    **{f"{kind}_src": lambda value: f"from port {_to_decimal(value)}" for kind in _PORT_FIELD_PREFIXES},
+    **{f"{prefix}_dst": _port_formatter("to port") for prefix in _PORT_FIELD_PREFIXES},
+    **{f"{prefix}_src": _port_formatter("from port") for prefix in _PORT_FIELD_PREFIXES},
     **{name: _constant_formatter(word) for name, word in _PROTOCOL_KEYWORDS.items()},
     "dl_vlan": _prefix_formatter("VLAN"),
     "dl_type": lambda value: _ETHERTYPE_NAMES.get(value, f"dl_type {value}"),

@@ -58,7 +58,8 @@ _MATCH_START = 3
 _TYPE = slice(0, 2)
 _LENGTH = slice(2, 4)
 _EXPERIMENTER_AND_SUBTYPE = slice(4, 10)
-_FIRST_PORT_BYTE = slice(4, 5)
+_FIRST_PORT_BYTE_END = 5
+_FIRST_PORT_BYTE = slice(4, _FIRST_PORT_BYTE_END)
 _ACTION_LIST = slice(8, None)
 
 Kind = tuple[int, bytes, bytes]
@@ -118,21 +119,30 @@ def _significant_length(action: bytes) -> int:
     if action[_EXPERIMENTER_AND_SUBTYPE] == CONJUNCTION:
         return 10  # Everything up to the subtype.
     if action[_TYPE] == OUTPUT and action[_FIRST_PORT_BYTE] != RESERVED:
-        return 5
+        return _FIRST_PORT_BYTE_END
     return len(action)
+
+
+_Fingerprint = tuple[bytes, ...]
+"""The pieces of an encoded flow that determine its kind."""
+
+_KnownFlow = tuple[Struct, _Fingerprint, Kind]
+"""The `Struct` that extracts a flow's fingerprint, the fingerprint itself, and the flow's kind."""
+
+_Shape = tuple[int, int, int]
+"""A flow's table number, the length of its key and the length of its value."""
 
 
 class Kinds:
     """Classifies flows by the datapath features that they need, and caches the results."""
 
     def __init__(self) -> None:
-        # The key is a table number and the lengths of a flow's key and value. Each entry of a list has a
-        # `Struct` that extracts a fingerprint, the fingerprint of a known flow, and that flow's kind.
-        self._layouts = defaultdict[tuple[int, int, int], list[tuple[Struct, tuple[bytes, ...], Kind]]](list)
+        self._known_flows = defaultdict[_Shape, list[_KnownFlow]](list)
 
     def of(self, key: FlowKey, value: FlowValue) -> Kind:
         """Return a flow's table, match fields and action types, from the cache if possible."""
-        candidates = self._layouts[key[0], len(key), len(value)]
+        shape = key[0], len(key), len(value)
+        candidates = self._known_flows[shape]
         data = key + value
         for layout, fingerprint, flow_kind in candidates:
             if layout.unpack(data) == fingerprint:
@@ -154,12 +164,15 @@ def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     formats = ["1s2x"]
     start = _MATCH_START
     while start + 4 <= len(key):
-        # Keep each field's 4-byte header, which ends with the value's length. Keep only ct_state's value.
-        size = min(4 + key[start + 3], len(key) - start)
-        formats.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")
+        value_length = key[start + 3]  # The field's 4-byte header ends with this length.
+        size = min(4 + value_length, len(key) - start)
+        if key[start : start + 3] == CT_STATE:
+            formats.append(f"{size}s")  # Keep the header and the value.
+        else:
+            formats.append(f"4s{size - 4}x")  # Keep only the header.
         start += size
-    # Skip the rest of the key, and the cookie, timeouts and flags.
-    formats.append(f"{len(key) - start + HEAD}x")
+    rest_of_key = len(key) - start
+    formats.append(f"{rest_of_key + HEAD}x")  # Skip to the instructions.
     for instruction in _split_items(value[HEAD:]):
         if instruction[_TYPE] == APPLY_ACTIONS:
             formats.append("8s")

@@ -80,7 +80,8 @@ class TableLinker:
                 # If the plugin has no table-miss flow, add one that continues to the next table.
                 miss_key, miss_value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
                 if not any(miss_key in part for part in parts.values()):
-                    linked["default flow", table] = _redirect_part({miss_key: miss_value}, tables)
+                    part_name = ("default flow", table)
+                    linked[part_name] = _redirect_part({miss_key: miss_value}, tables)
         self._previous[app] = parts, linked
         return linked
 
@@ -102,9 +103,10 @@ def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) ->
     is never redirected backwards, because that would create a loop.
     """
     for offset in _find_jumps(value):
+        target_id = value[offset]
         for table in tables:
-            # The byte at `offset` is the jump's target. `table` is inserted before `STAGE_AHEAD[table.id]`.
-            if table.id > source_id and value[offset] == STAGE_AHEAD[table.id].entry_id:
+            # `table` is inserted in front of the stage `STAGE_AHEAD[table.id]`.
+            if table.id > source_id and target_id == STAGE_AHEAD[table.id].entry_id:
                 value = value[:offset] + bytes([table.id]) + value[offset + 1 :]
                 break
     return value

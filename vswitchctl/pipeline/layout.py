@@ -90,32 +90,42 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
     A 6-byte integer is extended with the two bytes that precede it in the flow template. A 16-byte integer is
     split in half.
     """
-    literal = b""
+    pending = b""  # These constant bytes are held back, because the next integer may take two of them.
     for part in parts:
         if isinstance(part, bytes):
-            literal += part
+            pending += part
             continue
-        size = part.size
-        base = part.base
-        terms = part.terms
-        if size == 6:
-            preceding_bytes = literal[-2:]
-            literal = literal[:-2]
-            size = 8
-            base |= int.from_bytes(preceding_bytes, "big") << 48
-        if literal:
-            yield literal
-        literal = b""
-        if size == 16:
-            half_mask = (1 << 64) - 1
-            high_terms = tuple(Term(term.var, left=0, right=64 - term.left, mask=half_mask) for term in terms)
-            low_terms = tuple(Term(term.var, left=term.left, right=0, mask=half_mask) for term in terms)
-            yield Number(8, base >> 64, high_terms, part.limit)
-            yield Number(8, base & half_mask, low_terms, part.limit)
+        if part.size == 6:
+            numbers = [_extend_with_prefix(part, prefix=pending[-2:])]
+            pending = pending[:-2]
+        elif part.size == 16:
+            numbers = _split_in_half(part)
         else:
-            yield Number(size, base, terms, part.limit)
-    if literal:
-        yield literal
+            numbers = [part]
+        if pending:
+            yield pending
+        pending = b""
+        yield from numbers
+    if pending:
+        yield pending
+
+
+def _extend_with_prefix(item: Number, prefix: bytes) -> Number:
+    """Turn a 6-byte integer into an 8-byte integer that begins with the two bytes of `prefix`."""
+    base = (int.from_bytes(prefix, "big") << 48) | item.base
+    return Number(8, base, item.terms, item.limit)
+
+
+def _split_in_half(item: Number) -> list[Number]:
+    """Return the upper and the lower 8 bytes of a 16-byte integer."""
+    half_mask = (1 << 64) - 1
+    # The upper half is `(value << left) >> 64`, written as one shift, which is negative if `left` exceeds 64.
+    high_terms = tuple(Term(term.var, right=64 - term.left, mask=half_mask) for term in item.terms)
+    low_terms = tuple(Term(term.var, left=term.left, mask=half_mask) for term in item.terms)
+    return [
+        Number(8, item.base >> 64, high_terms, item.limit),
+        Number(8, item.base & half_mask, low_terms, item.limit),
+    ]
 
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
@@ -138,30 +148,26 @@ class Layout:
     def __init__(self, parts: Sequence[Part], names: Sequence[str]) -> None:
         index = {name: position for position, name in enumerate(names)}
         self._struct, items = packed(parts)
-        self._items = [
+        # For `many()`, each argument of `Struct.pack` is a constant or a function that returns a column.
+        self._batch_arguments = [
             item if isinstance(item, bytes) else _build_column_function(item, index) for item in items
         ]
-        # When a flow is encoded, its variables, computed values and constants are put in one tuple.
-        # For speed, work out in advance which tuple element each argument of `Struct.pack` uses.
-        numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
-        # Numbers with the same formula are computed only once.
-        derived = {(item.base, item.terms): item for item in numbers}
-        self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
+
+        # `one()` builds a tuple of the variables, the computed numbers and the constants, each only once.
+        computed = {
+            _identity(item): item
+            for item in items
+            if isinstance(item, Number) and not _is_plain_variable(item)
+        }
+        self._derived_functions = [_build_row_function(item, index) for item in computed.values()]
         self._constants: tuple[Any, ...] = tuple(
             dict.fromkeys(item for item in items if isinstance(item, bytes))
         )
-        positions: dict[object, int] = {
-            value: place for place, value in enumerate([*names, *derived, *self._constants])
-        }
-        places = []
-        for item in items:
-            if isinstance(item, bytes):
-                places.append(positions[item])
-            elif _is_plain_variable(item):
-                places.append(positions[item.terms[0].var])
-            else:
-                places.append(positions[item.base, item.terms])
-        self._pick = picker(places)
+
+        # For speed, work out in advance which element of that tuple each argument of `Struct.pack` uses.
+        identities: list[object] = [*names, *computed, *self._constants]
+        positions = {identity: position for position, identity in enumerate(identities)}
+        self._pick = picker([positions[_identity(item)] for item in items])
 
     def one(self, values: tuple[int, ...]) -> bytes:
         if self._derived_functions:
@@ -173,7 +179,9 @@ class Layout:
 
         `rows` is the number of flows. `columns` has one list of values for each template variable.
         """
-        arguments = [repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._items]
+        arguments = [
+            repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._batch_arguments
+        ]
         return map(self._struct.pack, *arguments) if arguments else repeat(b"", rows)
 
 
@@ -184,17 +192,27 @@ def picker(places: Sequence[int]) -> Callable[[tuple[Any, ...]], tuple[Any, ...]
     return lambda values: tuple(values[place] for place in places)
 
 
+def _identity(item: Part) -> object:
+    """Return a key that equal parts share: the constant bytes, the variable's name, or the formula."""
+    if isinstance(item, bytes):
+        return item
+    if _is_plain_variable(item):
+        return item.terms[0].var
+    return item.base, item.terms
+
+
 def _is_plain_variable(item: Number) -> bool:
     """Check whether an integer is the value of one variable, without a constant, a shift or a mask."""
     if item.base or len(item.terms) != 1:
         return False
-    _, left, right, mask = item.terms[0]
-    return left == 0 and right == 0 and mask == _ALL_BITS
+    term = item.terms[0]
+    return term.left == 0 and term.right == 0 and term.mask == _ALL_BITS
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
     """Return a function that computes an integer in a flow from the template's variable values."""
     base = item.base
+    # Each term becomes a plain tuple, in which the variable's position replaces its name.
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     # For speed, the common case of a single variable gets a function without a loop.
     if len(terms) == 1 and item.terms[0].right >= 0:
@@ -203,13 +221,13 @@ def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequen
             return lambda values: base | (values[variable_index] << left)
         return lambda values: base | (((values[variable_index] >> right) << left) & mask)
 
-    def value(values: Sequence[int]) -> int:
+    def compute(values: Sequence[int]) -> int:
         result = base
         for position, left, right, mask in terms:
             result |= _shift_and_mask(values[position], left, right, mask)
         return result
 
-    return value
+    return compute
 
 
 def _shift_and_mask(value: int, left: int, right: int, mask: int) -> int:
@@ -224,7 +242,8 @@ def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Seq
     if _is_plain_variable(item):
         return itemgetter(index[item.terms[0].var])
 
-    def values(columns: Sequence[Column]) -> Column:
+    def compute(columns: Sequence[Column]) -> Column:
+        # The first term creates the column, and each further term adds its bits to it.
         (position, left, right, mask), *other_terms = terms
         if right == 0 and mask == _ALL_BITS:
             result = [base | (value << left) for value in columns[position]]
@@ -237,4 +256,4 @@ def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Seq
             ]
         return result
 
-    return values
+    return compute

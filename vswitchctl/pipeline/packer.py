@@ -42,14 +42,17 @@ def generate_packer(
     struct, items = packed([part for half in half_names for part in half])
     value_names = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
     constant_names = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
-    arguments = []
+
+    # Write the pieces of its source. Each item is one argument of `pack`.
+    expressions = []
     for item in items:
         if isinstance(item, bytes):
-            arguments.append(constant_names[item])
+            expressions.append(constant_names[item])
         else:
-            arguments.append(_number_source(item, value_names))
-    calculations, pack_arguments = _extract_calculations(arguments)
-    is_too_large = " or ".join(f"{value_names[name]} & {bits}" for name, bits in limits if bits) or "False"
+            expressions.append(_number_source(item, value_names))
+    calculations, pack_arguments = _extract_calculations(expressions)
+    checks = [f"{value_names[name]} & {forbidden_bits}" for name, forbidden_bits in limits if forbidden_bits]
+    is_too_large = " or ".join(checks) if checks else "False"
     flows = _flows_source([half_names[half] for half in halves])
     source = f"""
 def of(*row):
@@ -75,11 +78,15 @@ def _extract_calculations(arguments: Sequence[str]) -> tuple[str, str]:
 
     Return the source of the assignments, and the source of the argument list that uses the variables.
     """
-    # Only a calculation, such as '(value0 << 16)', contains spaces.
-    variables = {text: f"number{index}" for index, text in enumerate(arguments) if " " in text}
+    variables = {text: f"number{index}" for index, text in enumerate(arguments) if _is_calculation(text)}
     assignments = "; ".join(f"{variable} = {text}" for text, variable in variables.items())
     argument_list = ", ".join(variables.get(text, text) for text in arguments)
     return assignments, argument_list
+
+
+def _is_calculation(expression: str) -> bool:
+    """Tell a calculation, such as '(value0 << 16)', from a plain name, which contains no spaces."""
+    return " " in expression
 
 
 def _flows_source(half_names: Sequence[str]) -> str:

@@ -43,8 +43,8 @@ MAGIC = 0x76
 SHARED = bytes([MAGIC, 0])
 """The userdata prefix of packet-ins that are rate-limited per tenant.
 
-A hash of the tenant's name follows the prefix. The reason for the packet-in is stored separately, in a
-register.
+A hash of the tenant's name follows the prefix. The hash is called the share, because it selects the tenant's
+share of the packet-in rate. The reason for the packet-in is stored separately, in a register.
 """
 
 OFPP_CONTROLLER = 0xFFFFFFFD

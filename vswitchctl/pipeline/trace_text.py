@@ -39,17 +39,17 @@ from vswitchctl.pipeline.tables import (
 _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id})
 """These tables only report or record a packet, so they are not part of the packet's path."""
 
-_RULE = re.compile(
-    r"^ *(?P<table>\d+)\. "
-    r"(?:(?P<miss>No match)\.|(?:(?P<match>.*), )?priority (?P<priority>\d+)"
-    r"(?:, cookie (?P<cookie>0x[0-9a-f]+))?)"
-)
+_MATCHED_FLOW = r"(?:(?P<match>.*), )?priority (?P<priority>\d+)(?:, cookie (?P<cookie>0x[0-9a-f]+))?"
+_RULE = re.compile(rf"^ *(?P<table>\d+)\. (?:(?P<miss>No match)\.|{_MATCHED_FLOW})")
+"""A pattern for a table lookup, such as ' 0. in_port=1, priority 100, cookie 0x76...' or '10. No match.'."""
 _BRIDGE = re.compile(r'^(?P<indent> *)bridge\("(?P<name>[^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
 _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
 _TUNNEL_ID = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
 _FORK = re.compile(r"forked pipeline will be resumed at table (\d+)")
-_SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
+_SEPARATOR_LINE = r"={20,}\n"
+_HEADING_LINE = rf"(?!{_SEPARATOR_LINE})[^\n]*\n"  # This is any line other than a separator.
+_SECTION = re.compile(rf"\n{_SEPARATOR_LINE}((?:{_HEADING_LINE})+){_SEPARATOR_LINE}")
 """A pattern for a section heading in `ofproto/trace` output. With NAT, a heading has several lines."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
 _LENGTH_CHECK = re.compile(r"check_pkt_larger\((\d+)\)->")
@@ -173,6 +173,16 @@ class _ForkPoint(NamedTuple):
     step: int
 
 
+class _OpenLengthCheck(NamedTuple):
+    """A check_pkt_larger action whose outcomes the parser is reading."""
+
+    indent: int
+    max_length: int
+
+
+_NO_STEP = -1
+
+
 @dataclass
 class _BridgeState:
     """The state of the parser while it reads one bridge's section of `ofproto/trace` output.
@@ -186,7 +196,7 @@ class _BridgeState:
     indent: int
     vid: int | None
     vni: int = 0
-    step: int = -1
+    step: int = _NO_STEP
     awaits_first_action: bool = False
     step_by_indent: dict[int, int] = field(default_factory=dict)
 
@@ -201,27 +211,31 @@ class _TraceParser:
     outputs: list[Output] = field(default_factory=list)
     forks: list[_ForkPoint] = field(default_factory=list)
     levels: list[_BridgeState] = field(default_factory=list)
-    open_length_check: tuple[int, int] | None = None
-    """The indentation and the maximum length of the length check whose outcomes are being read."""
+    open_length_check: _OpenLengthCheck | None = None
     is_oversized: bool = False
     """True while the lines describe the outcome of that check for an oversized packet."""
     measured: LengthCheck | None = None
     # These are the indentations at which the skipped lines of a side table or a mirror table began, if any.
-    side_table_column: int | None = None
-    mirror_column: int | None = None
+    side_table_indent: int | None = None
+    mirror_indent: int | None = None
 
     def read_line(self, line: str) -> None:
         text = line.strip()
         indent = len(line) - len(line.lstrip())
-        if self._is_in_oversized_branch(line, text, indent) or self._is_in_side_table(line, indent):
+        rule = _RULE.match(line)
+        self._track_length_check(rule, text, indent)
+        if self.is_oversized:
+            return
+        self._track_side_table(rule, indent)
+        if self.side_table_indent is not None:
             return
         bridge = _BRIDGE.match(line)
         if bridge:
             self._enter_bridge(len(bridge["indent"]), bridge["name"])
         elif self.levels and text.strip("-"):  # Skip empty lines and the underline of a bridge's name.
             self._leave_bridges(indent)
-            rule = _RULE.match(line)
-            if self._is_mirrored_copy(rule, indent):
+            self._track_mirrored_copy(rule, indent)
+            if self.mirror_indent is not None:
                 return
             if rule:
                 self._read_rule(rule)
@@ -232,51 +246,52 @@ class _TraceParser:
             else:
                 self._read_action(text, indent)
 
-    def _is_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> bool:
-        """Check whether a trace line is about a copy for a declared sensor, and not about the packet itself.
+    def _track_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> None:
+        """Set `mirror_indent` while the lines are about a copy for a declared sensor, not about the packet.
 
         A table that a flow's last action visits is not indented further (oftrace_node_print_details in
-        ofproto-dpif-trace.c).
+        ofproto-dpif-trace.c). A lookup at the same indentation therefore still belongs to the copy.
         """
-        column = self.mirror_column
         if _is_foreign_rule(rule):
-            self.mirror_column = None
-        elif column is None or indent < column or (indent == column and not rule):
-            # The line is outside any earlier copy, but it may begin a new one.
-            self.mirror_column = indent if _is_lookup_in(rule, _MIRROR_TABLE_IDS) else None
-        return self.mirror_column is not None
+            self.mirror_indent = None
+            return
+        if self.mirror_indent is not None:
+            is_nested = indent > self.mirror_indent
+            is_next_lookup = indent == self.mirror_indent and rule is not None
+            if is_nested or is_next_lookup:
+                return
+        # The line is outside any earlier copy, but it may begin a new one.
+        self.mirror_indent = indent if _is_lookup_in(rule, _MIRROR_TABLE_IDS) else None
 
-    def _is_in_side_table(self, line: str, indent: int) -> bool:
-        """Check whether a trace line is from a table such as `punt`, which does not forward the packet."""
-        rule = _RULE.match(line)
+    def _track_side_table(self, rule: re.Match[str] | None, indent: int) -> None:
+        """Set `side_table_indent` while the lines are from a table such as `punt`, which forwards nothing."""
         if _is_foreign_rule(rule):
-            self.side_table_column = None
-        elif self.side_table_column is None or indent <= self.side_table_column:
-            self.side_table_column = indent if _is_lookup_in(rule, _SIDE_TABLES) else None
-        return self.side_table_column is not None
+            self.side_table_indent = None
+        elif self.side_table_indent is None or indent <= self.side_table_indent:
+            self.side_table_indent = indent if _is_lookup_in(rule, _SIDE_TABLES) else None
 
-    def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
-        """Check whether a line of `ofproto/trace` output applies only to an oversized packet.
+    def _track_length_check(self, rule: re.Match[str] | None, text: str, indent: int) -> None:
+        """Set `is_oversized` while the lines apply only to an oversized packet.
 
         After a check_pkt_larger action, Open vSwitch prints both possible outcomes. The outcome for an
         oversized packet comes first, and ends when the indentation decreases.
         """
-        length_check = _LENGTH_CHECK.match(text)
-        if length_check:
-            self.open_length_check = (indent, int(length_check[1]))
+        new_check = _LENGTH_CHECK.match(text)
+        open_check = self.open_length_check
+        if new_check:
+            self.open_length_check = _OpenLengthCheck(indent, max_length=int(new_check[1]))
             self.is_oversized = False
-        elif self.open_length_check is not None and text:
-            column, max_length = self.open_length_check
-            rule = _RULE.match(line)
-            if indent < column:
+        elif open_check is not None and text:
+            if indent < open_check.indent:
                 self.open_length_check = None
                 self.is_oversized = False
             elif rule and not self.is_oversized:  # The first lookup after the check begins the outcome.
                 self.is_oversized = True
                 is_on_first_bridge = len(self.levels) == 1
                 if is_on_first_bridge:
-                    self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule["table"]))
-        return self.is_oversized
+                    self.measured = LengthCheck(
+                        longest=open_check.max_length, step=len(self.steps) - 1, table=int(rule["table"])
+                    )
 
     def _leave_bridges(self, indent: int) -> None:
         """Pop nested bridges off the parser's stack when the trace returns to a lower indentation."""
@@ -311,11 +326,11 @@ class _TraceParser:
         step = self._find_owning_step(action_indent)
         self._record_fork_or_output(text, step)
         self._track_vlan_and_tunnel(text)
-        if not is_remark and step >= 0:
+        if not is_remark and step != _NO_STEP:
             self._record_action(text, step)
 
     def _find_owning_step(self, indent: int) -> int:
-        """Return the index of the step whose actions have this indentation, or -1 before the first step."""
+        """Return the index of the step whose actions have this indentation, or `_NO_STEP` if none began."""
         level = self.levels[-1]
         if level.awaits_first_action:
             level.step_by_indent[indent] = level.step

@@ -68,9 +68,9 @@ def _inspect_certificate(
     try:
         cert = x509.load_pem_x509_certificate(path.read_bytes())
     except FileNotFoundError:
-        return CertificateFact(path, host, "the file does not exist")
+        return CertificateFact(path, host, unknown="the file does not exist")
     except ValueError as error:
-        return CertificateFact(path, host, f"the file is not a valid certificate: {error}")
+        return CertificateFact(path, host, unknown=f"the file is not a valid certificate: {error}")
     return CertificateFact(
         path,
         host,
@@ -359,7 +359,8 @@ USAGES = (
 
 
 def _usage(**allowed: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(**{**dict.fromkeys(USAGES, False), **allowed})
+    nothing_allowed = dict.fromkeys(USAGES, False)
+    return x509.KeyUsage(**(nothing_allowed | allowed))
 
 
 def _parse_alt_name(name: str) -> x509.GeneralName:

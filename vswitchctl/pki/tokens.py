@@ -75,7 +75,7 @@ class TokenService:
             return None
         self._last_used[token.id] = int(now)
         tenant = tenant_name(token.tenant) if token.tenant else None
-        return Caller(f"token {token.name}", token.role, token.id, tenant, token.expires)
+        return Caller(f"token {token.name}", token.role, token=token.id, tenant=tenant, expires=token.expires)
 
     def valid(self, token_id: str) -> bool:
         """Check that a previously authenticated token has not expired or been revoked."""
@@ -112,7 +112,9 @@ class TokenService:
     def revoke(self, name: str) -> None:
         """Revoke a token by ID or name. Raises NotFound, Unreachable or ApplyError."""
         tokens = self._store.tokens()
-        match = tokens.get(name) or next((token for token in tokens.values() if token.name == name), None)
+        match = tokens.get(name)  # An ID takes precedence over a name.
+        if match is None:
+            match = next((token for token in tokens.values() if token.name == name), None)
         if match is None:
             names = sorted(token.name for token in tokens.values())
             raise NotFound(f"token '{name}' does not exist", suggest_name(name, names, "the tokens are:"))

@@ -36,6 +36,7 @@ def assertion_issues(
         outcomes = decide_assertions(topology)
     else:
         outcomes = dict.fromkeys(list_assertions(topology.expect), INVALID_TOPOLOGY)
+    # Each key, called `placed`, is an assertion together with its position in the file.
     failed = {placed: outcome for placed, outcome in outcomes.items() if outcome.status != "holds"}
     if failed:
         former_outcomes = decide_stored_assertions(before)

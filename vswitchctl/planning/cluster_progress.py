@@ -65,18 +65,16 @@ class ClusterOperations:
         name = stored.topology.name
         here = stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
-        reports = self._database.reports(name).items()
-        # Ignore hosts that an earlier change removed from the topology, because they may never respond.
-        dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
-        removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
-        # If nothing has changed, all reports are old, and may come from hosts that have died since. If none
+        reports = self._database.reports(name)
+        left = _hosts_that_left(stored, reports)
+        # If nothing has changed, every host already has a report, even a host that has died since. If none
         # of the hosts replies, ignore the reports instead of claiming success.
-        reported = {host for host, report in reports if report.generation >= stored.generation}
-        is_abandoned = not here and stored.hosts <= reported and all(map(is_silent, stored.hosts))
+        reported = {host for host, report in reports.items() if report.generation >= stored.generation}
+        have_all_reported = stored.hosts <= reported
+        is_abandoned = not here and have_all_reported and all(map(is_silent, stored.hosts))
         silent = stored.hosts if is_abandoned else frozenset[str]()
         return self._follow(
-            view,
-            _AffectedHosts(hosts=stored.hosts - {self._host}, left=removed_hosts, here=here, silent=silent),
+            view, _AffectedHosts(hosts=stored.hosts - {self._host}, left=left, here=here, silent=silent)
         )
 
     def destroy(self, stored: Stored, since: int) -> OperationView:
@@ -109,7 +107,8 @@ class ClusterOperations:
         if unreported:
             stored = self._database.read().get(local.topology)
             if stored is None or stored.generation > local.generation:
-                removed = unreported - (stored.hosts if stored else frozenset())
+                current_hosts = stored.hosts if stored else frozenset[str]()
+                removed = unreported - current_hosts
                 affected = replace(affected, hosts=affected.hosts - removed, left=affected.left | removed)
         return _combine_progress(local, affected, reports)
 
@@ -146,6 +145,17 @@ class ClusterOperations:
                 self._database.wait_reports(local_view.topology, reports, remaining)
 
 
+def _hosts_that_left(stored: Stored, reports: Reports) -> frozenset[str]:
+    """Return the hosts that have a report for the stored generation, but are not among its hosts.
+
+    Hosts that an earlier change removed from the topology are ignored, because they may never respond.
+    """
+    if not stored.hosts:  # The topology runs on any host, so no host has left it.
+        return frozenset()
+    reporting = frozenset(host for host, report in reports.items() if report.generation == stored.generation)
+    return reporting - stored.hosts
+
+
 def _host_progress(host: str, affected: _AffectedHosts, reports: Reports, generation: int) -> HostProgress:
     report = _silence(generation) if host in affected.silent else reports.get(host)
     if host in affected.left:
@@ -166,9 +176,12 @@ def _combine_progress(local_view: OperationView, affected: _AffectedHosts, repor
         if progress.state is OperationState.FAILED
     )
     state = _overall_state(states)
-    step = local_view.step if affected.here and local_view.state not in FINISHED else state.value
-    if state is OperationState.RUNNING and step == state.value:
-        step = "waiting for " + ", ".join(progress.host for progress in others if progress.state is state)
+    is_busy_here = affected.here and local_view.state not in FINISHED
+    step = local_view.step if is_busy_here else state.value
+    # A step that only says "running" is replaced by the names of the hosts that are still at work.
+    if state is OperationState.RUNNING and step == OperationState.RUNNING.value:
+        running_hosts = [progress.host for progress in others if progress.state is OperationState.RUNNING]
+        step = "waiting for " + ", ".join(running_hosts)
     return local_view.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
 
 
@@ -194,8 +207,9 @@ def _apply_progress(host: str, report: Report | None, generation: int) -> HostPr
         return HostProgress(
             host=host, state=OperationState.RUNNING, reason="the host has not reported its status yet"
         )
-    state = {"in-sync": OperationState.DONE, "failed": OperationState.FAILED}.get(report.status)
-    return HostProgress(host=host, state=state or OperationState.RUNNING, reason=report.reason)
+    final_states = {"in-sync": OperationState.DONE, "failed": OperationState.FAILED}
+    state = final_states.get(report.status, OperationState.RUNNING)
+    return HostProgress(host=host, state=state, reason=report.reason)
 
 
 def _removal_progress(host: str, report: Report | None, generation: int) -> HostProgress:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.drivers.netns import find_processes
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.meter import supported_meters
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.domains import VmFacts
@@ -15,7 +16,7 @@ from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, Obse
 from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.vm_protection import lost_limit_warnings
-from vswitchctl.reconcile.diff import diff
+from vswitchctl.reconcile.diff import Delta, diff
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.similar_names import list_some
 
@@ -45,7 +46,8 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
             f"this change will move the host's IP addresses and routes from device "
             f"'{device}' to port '{port}'. The host's connections will pause during the move"
         )
-        moved = [f"The affected IP addresses are {', '.join(addresses)}"] if addresses else []
+        if addresses:
+            move += f". The affected IP addresses are {', '.join(addresses)}"
         confirm = "Apply with --confirm 60, so that the change is rolled back if you lose access to the host"
         rename = (
             f"After the change, use the port name '{port}' instead of the device name '{device}' in this "
@@ -57,7 +59,7 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
         yield WarningView(
             code="host-addresses-move",
             entity=change.owner.entity,
-            message=". ".join([move, *moved]),
+            message=move,
             remedy=f"{confirm}. {rename}",
         )
 
@@ -90,6 +92,16 @@ def _only_joins_or_leaves(change: Change) -> bool:
     return bool((change.desired or change.observed).external)
 
 
+def _released_taps(changes: Iterable[Change]) -> set[str]:
+    return {
+        str(change.key) for change in changes if change.kind is Kind.TAP and change.action is Action.REMOVE
+    }
+
+
+def _count_flows(bridge: str, delta: Delta[FlowKey, FlowValue]) -> FlowCount:
+    return FlowCount(bridge=bridge, add=len(delta.add), change=len(delta.change), remove=len(delta.remove))
+
+
 def build_host_plan(
     loop: LoopHandle,
     stored: Stored,
@@ -108,51 +120,50 @@ def build_host_plan(
     """
     name = stored.topology.name
     with loop.paused():
-        wiring = loop.preview.diff_devices(desired, netlink, ovs)
+        host_changes = loop.preview.diff_devices(desired, netlink, ovs)
     changes = [
-        change for change in wiring if change.owner.topology == name and not _only_joins_or_leaves(change)
+        change
+        for change in host_changes
+        if change.owner.topology == name and not _only_joins_or_leaves(change)
     ]
-    released = {
-        str(change.key) for change in changes if change.kind is Kind.TAP and change.action is Action.REMOVE
-    }
+
+    released = _released_taps(changes)
     if released and vms is not None:
         warnings += tuple(lost_limit_warnings(released, vms))
     warnings += (*host_port_warnings(changes, netlink), *stranded_process_warnings(changes))
+
     views = [change_view(change, stored.sources) for change in changes]
-    counts = []
+    flow_counts = []
     foreign = [f"{item.kind} {item.name}" for item in ovs.foreign]
     existing_bridges = {bridge for bridge, spec in ovs.owned.bridges.items() if spec.owner.topology == name}
     desired_bridges = {
         bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name
     }
     for bridge in sorted(existing_bridges | desired_bridges):
-        meters = loop.meters(bridge) if bridge in existing_bridges else None
-        declared = desired.meters.get(bridge, {})
-        meter_delta = (
-            diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
-        )
+        observed_meters = loop.meters(bridge) if bridge in existing_bridges else None
+        desired_meters = desired.meters.get(bridge, {})
+        if observed_meters:
+            supported = supported_meters(desired_meters, highest_id=observed_meters.most)
+            meter_delta = diff(supported, observed_meters.owned)
+        else:
+            meter_delta = diff(desired_meters, {})
         views.extend(meter_changes(bridge, meter_delta, desired.meter_owners, stored))
-        if meters is not None:
-            foreign += [f"meter {bridge}:{meter_id}" for meter_id in meters.foreign]
+        if observed_meters is not None:
+            foreign += [f"meter {bridge}:{meter_id}" for meter_id in observed_meters.foreign]
+
         with loop.paused():
-            observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
-            flow_delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
+            # Unlike `existing_bridges`, this test also accepts a bridge that another topology owns.
+            observed_flows = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
+            flow_delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed_flows)
         if flow_delta:
-            counts.append(
-                FlowCount(
-                    bridge=bridge,
-                    add=len(flow_delta.add),
-                    change=len(flow_delta.change),
-                    remove=len(flow_delta.remove),
-                )
-            )
+            flow_counts.append(_count_flows(bridge, flow_delta))
         if flows:
             views.extend(flow_changes(bridge, flow_delta, desired, stored))
     return PlanView(
         topology=name,
         generation=stored.generation,
         changes=tuple(views),
-        flows=tuple(counts),
+        flows=tuple(flow_counts),
         warning_details=warnings,
         foreign=tuple(sorted(foreign)),
     )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain
 from typing import Final, NamedTuple
 
 from vswitchctl.intent.allocation import (
@@ -64,9 +63,9 @@ def _allocate(
     members: Mapping[str, tuple[JoinedNic, ...]],
 ) -> Numbers:
     check_claims(topology, home, claims)
-    travelling = travelling_numbers(before)
-    freed = [_relevant_part(record, topology.name) for record in all_freed]
-    held = _held_numbers(topology.name, travelling, freed, members)
+    old_owners = travelling_numbers(before)
+    freed_earlier = [_relevant_part(record, topology.name) for record in all_freed]
+    held = _held_numbers(topology.name, old_owners, freed_earlier, members)
     # An object that passes to another tenant is a new owner, although it has the same name.
     passed_networks = _with_new_tenant(_network_tenants(before.topology), _network_tenants(topology))
     passed_endpoints = _with_new_tenant(_endpoint_tenants(before.topology), _endpoint_tenants(topology))
@@ -75,7 +74,7 @@ def _allocate(
         """Return the numbers that objects keep or get back, and add the numbers of `given_up` to `held`."""
         held[kind].update(numbers[name] for name in given_up if name in numbers)
         kept = {name: number for name, number in numbers.items() if name not in given_up}
-        returned = _returning_networks(topology, kind, freed, used=set(numbers.values()))
+        returned = _returning_networks(topology, kind, freed_earlier, used=set(numbers.values()))
         return returned | kept
 
     moved = _moved_with_shared_zone(before, topology)
@@ -93,18 +92,20 @@ def _allocate(
         kept_meters = keep_or_hold("meter", before.meters, given_up=passed_endpoints)
         meters = allocate_meters(topology, kept_meters, held["meter"])
     except NoNumberLeft as error:
-        if not travelling and not freed:  # No number is held for a lagging host.
+        if not old_owners and not freed_earlier:  # No number is held for a lagging host.
             raise
-        raise NoNumberLeft(error.message, f"{error.remedy}. {_explain_held_numbers(freed)}") from error
-    owners = travelling_numbers(Stored(topology, 0, tags, zones=zones, vnis=vnis))
+        raise NoNumberLeft(
+            error.message, f"{error.remedy}. {_explain_held_numbers(freed_earlier)}"
+        ) from error
+    new_owners = travelling_numbers(Stored(topology, generation=0, tags=tags, zones=zones, vnis=vnis))
     # Reuse the old mappings if they are unchanged, because caches compare them by identity.
     return Numbers(
         tags=before.tags if tags == before.tags else tags,
         zones=before.zones if zones == before.zones else zones,
         meters=before.meters if meters == before.meters else meters,
         vnis=before.vnis if vnis == before.vnis else vnis,
-        freed={number: owner for number, owner in travelling.items() if owners.get(number) != owner},
-        warnings=tuple(dict.fromkeys(_reuse_warnings(topology.name, travelling, owners, freed))),
+        freed={number: owner for number, owner in old_owners.items() if new_owners.get(number) != owner},
+        warnings=tuple(dict.fromkeys(_reuse_warnings(topology.name, old_owners, new_owners, freed_earlier))),
     )
 
 
@@ -116,8 +117,11 @@ def _held_numbers(
     `members` has the NICs that have joined the networks of each topology.
     """
     held = defaultdict[str, set[int]](set)
-    for kind, value in chain(travelling, *(record.owners for record in freed)):
-        held[kind].add(value)
+    for number in travelling:
+        held[number.kind].add(number.value)
+    for record in freed:
+        for number in record.owners:
+            held[number.kind].add(number.value)
     for nics in members.values():
         held["zone"].update(nic.zone for nic in nics)
     held["meter"].update(nic.meter for nic in members.get(topology, ()))
@@ -157,7 +161,9 @@ def _moved_with_shared_zone(before: Stored, topology: Topology) -> set[str]:
     moved = set()
     for user, host in zone_users(topology).items():
         has_moved = user in former_hosts and former_hosts[user] != host
-        if has_moved and user_counts[before.zones.get(user, 0)] > 1:
+        zone = before.zones.get(user, 0)
+        is_shared = user_counts[zone] > 1
+        if has_moved and is_shared:
             moved.add(user)
     return moved
 
@@ -182,13 +188,17 @@ def _returning_networks(
     topology: Topology, kind: str, freed: Iterable[Freed], used: set[int]
 ) -> dict[str, int]:
     """Return the old numbers of networks that come back, because the lagging hosts still use them."""
-    owners = defaultdict[int, set[tuple[str, str]]](set)
+    # An owner is identified by the name of its topology and the description of its network.
+    former_owners = defaultdict[int, set[tuple[str, str]]](set)
     for record in freed:
         for number, owner in record.owners.items():
             if number.kind == kind and number.value not in used:
-                owners[number.value].add((record.topology, owner))
-    # A number can be given back only if it had exactly one former owner.
-    number_by_owner = {users.pop(): value for value, users in owners.items() if len(users) == 1}
+                former_owners[number.value].add((record.topology, owner))
+    number_by_owner = {}
+    for value, owners in former_owners.items():
+        if len(owners) == 1:  # A number can be given back only if it had exactly one former owner.
+            (only_owner,) = owners
+            number_by_owner[only_owner] = value
     returned = {}
     for name in topology.networks:
         network_as_owner = (topology.name, describe_network(topology, name))
@@ -215,9 +225,11 @@ def _reuse_warnings(topology: str, before: Owners, after: Owners, freed: Iterabl
             yield _reuse_warning(number, owner, before[number], "a host that applies this change late")
         for record in freed:
             previous = record.owners.get(number)
-            if previous is not None and (record.topology, previous) != (topology, owner):
-                previous += f" in topology '{record.topology}'"
-                yield _reuse_warning(number, owner, previous, f"a lagging host ({list_some(record.lagging)})")
+            is_same_owner = record.topology == topology and previous == owner
+            if previous is not None and not is_same_owner:
+                former_owner = f"{previous} in topology '{record.topology}'"
+                lagging_host = f"a lagging host ({list_some(record.lagging)})"
+                yield _reuse_warning(number, owner, former_owner, lagging_host)
 
 
 def _reuse_warning(number: Number, owner: str, previous: str, host: str) -> Issue:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 
 from vswitchctl.errors import Conflict
@@ -27,41 +27,46 @@ def renumbered_joined_nics(stored: Stored, topology: Topology) -> tuple[JoinedNi
         return stored.joined_nics
     if shares_layout(reuse_unchanged_objects(topology, stored.declared), stored.declared):
         return stored.joined_nics
-    # A NIC names its network by the name in libvirt, so it follows a rename that keeps that name.
-    old_names = libvirt_names(stored.declared)
-    by_libvirt_name = {in_libvirt: name for name, in_libvirt in libvirt_names(topology).items()}
-    members = []
-    displaced = []
-    for member in sorted(effective(stored.joined_nics), key=lambda nic: (nic.network, nic.domain, nic.mac)):
-        network = by_libvirt_name.get(old_names.get(member.network, ""), member.network)
-        if network == member.network:
-            members.append(member)
+    old_libvirt_names = libvirt_names(stored.declared)
+    new_networks = {libvirt_name: name for name, libvirt_name in libvirt_names(topology).items()}
+    nics = []
+    former_addresses = []
+    for nic in sorted(effective(stored.joined_nics), key=lambda nic: (nic.network, nic.domain, nic.mac)):
+        # A NIC names its network by the name in libvirt, so it follows a rename that keeps that name.
+        libvirt_name = old_libvirt_names.get(nic.network, "")
+        network = new_networks.get(libvirt_name, nic.network)
+        if network == nic.network:
+            nics.append(nic)
         else:
-            displaced.append(reservation_of(member, stored.declared))
-            members.append(member._replace(network=network, ip=""))
-    reservations = list(usable_reservations((*displaced, *stored.reservations), topology))
+            # The NIC enters the new network without addresses, and its present ones become a reservation.
+            former_addresses.append(reservation_of(nic, stored.declared))
+            nics.append(nic._replace(network=network, ip=""))
+    reservations = list(usable_reservations((*former_addresses, *stored.reservations), topology))
 
     @cache
     def addresses_of(network: str) -> JoinedAddresses:
+        """Return the allocator that all NICs of a network share, with their present addresses taken."""
         addresses = JoinedAddresses(topology, network)
-        for member in members:
-            if member.network == network:
-                addresses.hold((member.domain, member.mac), member.ip.split())
+        for nic in nics:
+            if nic.network == network:
+                addresses.hold((nic.domain, nic.mac), nic.ip.split())
         addresses.reserve(reservations)
         return addresses
 
-    def renumbered(member: JoinedNic) -> JoinedNic:
-        if member.problem or member.network not in topology.networks:
-            return member
-        try:
-            chosen = addresses_of(member.network).assign(
-                (member.domain, member.mac), member.mac, member.ip.split()
-            )
-        except Conflict as error:
-            return member._replace(ip="", problem=str(error))
-        return member._replace(ip=" ".join(chosen))
+    return tuple(_renumber(nic, topology, addresses_of) for nic in nics)
 
-    return tuple(map(renumbered, members))
+
+def _renumber(
+    nic: JoinedNic, topology: Topology, addresses_of: Callable[[str], JoinedAddresses]
+) -> JoinedNic:
+    """Return a NIC with the addresses that it would get, or with the reason why it would get none."""
+    if nic.problem or nic.network not in topology.networks:
+        return nic
+    try:
+        chosen = addresses_of(nic.network).assign((nic.domain, nic.mac), nic.mac, nic.ip.split())
+    except Conflict as error:
+        return nic._replace(ip="", problem=str(error))
+    return nic._replace(ip=" ".join(chosen))
 
 
 def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
@@ -71,12 +76,13 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
     """
     if old.nodes is new.nodes:
         return
-    # Match NICs by MAC address, because a VM's name depends on whether the topology file lists it.
+    # A VM's name depends on whether the topology file lists it. Its interfaces are named by their MAC
+    # addresses, so they can be found under the tenant and the interface name.
     renamed_nics = {
-        (node.tenant, mac): interface
+        (node.tenant, interface_name): interface
         for name, node in old.nodes.items()
         if name not in new.nodes and isinstance(node, Vm)
-        for mac, interface in node.interfaces.items()
+        for interface_name, interface in node.interfaces.items()
     }
     for name, node in new.nodes.items():
         old_node = old.nodes.get(name)
@@ -89,14 +95,14 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
                 continue
             end = f"{name}:{interface_name}"
             is_vm = isinstance(node, Vm)
-            consequence = _vm_consequence if is_vm else _namespace_consequence
+            describe_consequence = _vm_consequence if is_vm else _namespace_consequence
             lease_time = _describe_lease(old, former) if _has_dhcp(new, interface) else ""
             yield AddressChange(
                 name=name if is_vm and len(node.interfaces) == 1 else end,
                 interface=end,
                 old=former.ip,
                 new=interface.ip,
-                consequence=consequence(former, interface, lease_time),
+                consequence=describe_consequence(former, interface, lease_time),
             )
 
 

@@ -83,7 +83,8 @@ class _Comparison:
         """Yield the changes of assertions, and then all others in the order of the document's sections."""
         old = self._old
         new = self._new
-        subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
+        topology = new or old
+        subject = _Subject(kind="topology", name=topology.name if topology else "", entity="topology")
         skipped = {*SECTION_KINDS, "links", "acls"}  # The loop below compares these sections.
         if not (old and new):  # The subject already shows the name of a created or deleted topology.
             skipped.add("name")
@@ -94,7 +95,7 @@ class _Comparison:
                 for name, old_entity, new_entity in _differing_entries(old, new, section):
                     yield from self._entity_changes(section, name, old_entity, new_entity)
             elif section == "links":
-                yield from self._links(getattr(old, section, ()), getattr(new, section, ()))
+                yield from self._links(old.links if old else (), new.links if new else ())
             elif section == "acls":
                 for name, old_rules, new_rules in _differing_entries(old, new, section):
                     yield from self._acl(name, old_rules, new_rules)
@@ -129,9 +130,10 @@ class _Comparison:
         model = new or old
         kind = model.kind if section == "nodes" else SECTION_KINDS[section]
         entity = entity_id(section, name)
-        # If a whole node is added or removed, do not list its interfaces and routes separately.
-        parts: list[str] = []
-        if is_in_both or section != "nodes":
+        parts: list[str]
+        if section == "nodes" and not is_in_both:
+            parts = []  # If a whole node is added or removed, its interfaces and routes are not listed apart.
+        else:
             parts = [key for key in PART_KEYS if key in model.__dict__]
         subject = _Subject(kind, name, entity)
         reordering = self._interface_order(old, new)
@@ -166,6 +168,7 @@ class _Comparison:
             old_item = _item_at(old_items, old_index)
             new_item = _item_at(new_items, new_index)
             number = _item_position(old_index, new_index)
+            # Without a path, the change refers to the line of the whole object.
             path = f"{owner.entity}/{style.prefix}{number}" if is_router else ""
             item_name = style.name_of(new_item or old_item)
             subject = _Subject(style.kind, f"{item_name} of {owner.name}", owner.entity, path)
@@ -194,9 +197,11 @@ class _Comparison:
             old_link = _item_at(old, old_index)
             new_link = _item_at(new, new_index)
             link = new_link or old_link
-            if (old_link and new_link) or not _is_implied_vlan_link(link):
-                subject = _Subject("link", " -- ".join(link.ends), Section.LINKS.id(link_name(link)))
-                yield from self._object_changes(subject, old_link, new_link, {"ends"})
+            is_added_or_removed = old_link is None or new_link is None
+            if is_added_or_removed and _is_implied_vlan_link(link):
+                continue
+            subject = _Subject("link", " -- ".join(link.ends), Section.LINKS.id(link_name(link)))
+            yield from self._object_changes(subject, old_link, new_link, skipped={"ends"})
 
     def _acl(
         self, name: str, old: Sequence[Rule] | None, new: Sequence[Rule] | None
@@ -212,7 +217,9 @@ class _Comparison:
             if old_index is None or new_index is None:
                 yield from self._object_changes(subject, old_rule, new_rule)
             else:
-                fields = list(field_changes(old_rule, new_rule)) or [_position_change(old_index, new_index)]
+                fields = list(field_changes(old_rule, new_rule))
+                if not fields:  # The rule has only moved.
+                    fields = [_position_change(old_index, new_index)]
                 context = _format_unchanged_keys(new_rule, fields)
                 yield self._change(subject, old_rule, new_rule, fields, context)
 
@@ -299,11 +306,13 @@ def _top_level_key(change: FieldChange) -> str:
 
 def _without_assertions(topology: Topology | None) -> Topology | None:
     """Remove the assertions, which are compared separately, and drop `expect` if nothing else is in it."""
-    expect = topology.expect if topology else None
-    if topology is None or expect is None or not (expect.never or expect.always):
+    if topology is None or topology.expect is None:
         return topology
-    rest = expect.model_copy(update=dict.fromkeys(ASSERTION_KINDS, ()))
-    return topology.model_copy(update={"expect": rest if rest.reachable or rest.description else None})
+    if not topology.expect.never and not topology.expect.always:
+        return topology
+    rest = topology.expect.model_copy(update=dict.fromkeys(ASSERTION_KINDS, ()))
+    has_other_keys = rest.reachable or rest.description
+    return topology.model_copy(update={"expect": rest if has_other_keys else None})
 
 
 def _forward_name(forward: Forward) -> str:
@@ -357,7 +366,7 @@ def _item_position(old_index: int | None, new_index: int | None) -> int:
     """
     if new_index is not None:
         return new_index + 1
-    return (old_index or 0) + 1
+    return (old_index or 0) + 1  # An item is in at least one list, so `old_index` is never None here.
 
 
 def _is_implied_vlan_link(link: Link) -> bool:

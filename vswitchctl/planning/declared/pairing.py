@@ -72,10 +72,9 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
         if tag != "equal"
     ]
     # A rule has moved if it leaves one place and appears unchanged in another.
-    moved = _match(
-        {index: old_meanings[index] for indexes, _ in blocks for index in indexes},
-        {index: new_meanings[index] for _, indexes in blocks for index in indexes},
-    )
+    old_in_blocks = {index: old_meanings[index] for old_run, _ in blocks for index in old_run}
+    new_in_blocks = {index: new_meanings[index] for _, new_run in blocks for index in new_run}
+    moved = _match(old_in_blocks, new_in_blocks)
     moved_old = set(moved.values())
     for old_indexes, new_indexes in blocks:
         unmoved_old = [index for index in old_indexes if index not in moved_old]
