@@ -27,8 +27,8 @@ class DanglingReferences:
         self._disconnect = Latest(_disconnect)
 
     def __call__(self, stored: Stored) -> Stored:
-        reasons = _missing_objects(stored.topology, frozenset(stored.topology.acls))
-        return self._disconnect(stored, reasons) if reasons else stored
+        missing = _missing_objects(stored.topology, frozenset(stored.topology.acls))
+        return self._disconnect(stored, missing) if missing else stored
 
 
 def exported(stored: Stored) -> Topology:

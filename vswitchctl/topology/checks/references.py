@@ -39,7 +39,9 @@ def _has_same_networks_as_lan(subject: Subject, node: Uplink | Lan) -> bool:
 
     Validation skips these uplinks, so that a mistake in the LAN is reported once and not once per uplink.
     """
-    lan = subject.topology.nodes.get(node.lan or "") if isinstance(node, Uplink) else None
+    if not isinstance(node, Uplink):
+        return False
+    lan = subject.topology.nodes.get(node.lan or "")
     return isinstance(lan, Lan) and (lan.network, lan.trunk) == (node.network, node.trunk)
 
 
@@ -172,19 +174,19 @@ def _check_expected_endpoint(subject: Subject, end: str, path: Path) -> Iterator
 def _check_group_connected(subject: Subject, group: tuple[str, ...], path: Path) -> Iterator[Issue]:
     """Check that endpoints which are expected to reach each other share a network or a router."""
     routers = subject.routers
-    # One endpoint for each network. All networks of one router count as a single network.
-    networks: dict[str, str] = {}
+    # The first endpoint of each island, with its network. An island is a network, or all those of a router.
+    samples: dict[str, tuple[str, str]] = {}
     for end in group:
         interface = subject.topology.interface(end)
         if interface is not None and interface.network in subject.topology.networks:
             router = routers.get(interface.network)
-            networks.setdefault(f"router {router}" if router else interface.network, end)
-    if len(networks) > 1:
-        a, b = list(networks.values())[:2]
-        first, second = (getattr(subject.topology.interface(end), "network", "") for end in (a, b))
+            island = f"router {router}" if router else interface.network
+            samples.setdefault(island, (end, interface.network))
+    if len(samples) > 1:
+        (a, network_a), (b, network_b) = list(samples.values())[:2]
         message = (
-            f"endpoint '{a}' is in network '{first}' and endpoint '{b}' is in network '{second}', but no "
-            "router connects the two networks"
+            f"endpoint '{a}' is in network '{network_a}' and endpoint '{b}' is in network '{network_b}', "
+            "but no router connects the two networks"
         )
         yield Issue(
             path,

@@ -21,6 +21,7 @@ def check_connections(subject: Subject) -> Iterator[Issue]:
     for name, node in _find_remote_bridges(subject):
         path: Path = ("nodes", name)
         if node.openflow is None:
+            # The bridge has at least one of these three keys. Report the first one.
             key = next((key for key in ("ovsdb", "address") if getattr(node, key)), "unprotected")
             message = (
                 f"the key '{key}' is valid only for a bridge on a remote switch, and such a bridge also "
@@ -96,8 +97,8 @@ def links(subject: Subject) -> Iterator[Issue]:
     """
     for wired in subject.wired:
         for end, node, peer in wired.nodes:
-            partner = subject.topology.nodes.get(peer)
-            is_remote = isinstance(partner, Bridge) and partner.switch is not None
+            peer_node = subject.topology.nodes.get(peer)
+            is_remote = isinstance(peer_node, Bridge) and peer_node.switch is not None
             if is_remote and not isinstance(node, Bridge | Overlay | Uplink):
                 message = (
                     f"cannot link '{end}' to bridge '{peer}', because a bridge on a remote switch can be "

@@ -327,7 +327,7 @@ class Subject:
     def behind_linux_bridges(self) -> tuple[tuple[str, str], ...]:
         """Return a pair (neighbor name, bridge name) for every link to a Linux bridge."""
         if LinuxBridge not in set(map(type, self.topology.nodes.values())):
-            return ()
+            return ()  # There is no need to search the links.
         pairs = []
         for link in self.wired:
             for end, _, peer in link.nodes:

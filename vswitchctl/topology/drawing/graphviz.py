@@ -265,7 +265,8 @@ def _access_link_attributes(drawing: Drawing, link: Link, node_name: str) -> str
     """
     node = drawing.topology.nodes[node_name]
     status = drawing.of(Section.LINKS.id(link_name(link)))
-    interface = next((split_end(end).interface for end in link.ends if split_end(end).node == node_name), "")
+    ends = map(split_end, link.ends)
+    interface = next((end.interface for end in ends if end.node == node_name), "")
     has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1
     text = _in_small_font(interface) if has_several_interfaces else ""
     label = f"<{_with_white_background(text + _format_status(status))}>" if text or status else ""

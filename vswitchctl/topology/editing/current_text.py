@@ -112,7 +112,8 @@ def _current_data(written: Data, stored: Topology) -> Data:
 
 
 def _file_part(stored: Topology, in_file: Topology) -> Topology:
-    """Return the stored topology without the standalone nodes, unless the file declares them as such."""
+    """Return the stored topology without the standalone nodes, except those that the file declares."""
+    # A node counts as declared only if it is marked as standalone in the file too.
     outside = {
         name
         for name, node in stored.nodes.items()
@@ -128,12 +129,14 @@ def _file_part(stored: Topology, in_file: Topology) -> Topology:
 def _long_form(topology: Topology, written: Data) -> Data:
     """Return a topology as data. An automatic address is `auto`, unless the file has the key `chosen`."""
     data = with_lan_links(topology, plain(topology))
+    written_nodes = written.get("nodes") or {}
     for name, node in data.get("nodes", {}).items():
-        written_interfaces = (written.get("nodes") or {}).get(name, {}).get("interfaces") or {}
+        written_interfaces = written_nodes.get(name, {}).get("interfaces") or {}
         for device, interface in node.get("interfaces", {}).items():
             if "chosen" in interface and "chosen" not in written_interfaces.get(device, ()):
                 chosen = interface.pop("chosen")
-                interface["ip"] = [*(text for text in interface["ip"] if text not in chosen), "auto"]
+                fixed_addresses = [address for address in interface["ip"] if address not in chosen]
+                interface["ip"] = [*fixed_addresses, "auto"]
     return data
 
 
@@ -148,9 +151,14 @@ def _leave_tenant_implied(written: Data, old: Data, new: Data) -> None:
     is_same_tenant = old["tenants"].keys() == new.get("tenants", {}).keys()
     if not written.get("tenants") and old["tenants"] != new.get("tenants"):
         del old["tenants"]
-    versions = (old, new) if is_same_tenant else (old,)
-    for data in versions:
-        for section in ("networks", "nodes", "routers"):
-            for name, entry in data.get(section, {}).items():
-                if is_same_tenant or name in (written.get(section) or ()):
+    for section in ("networks", "nodes", "routers"):
+        old_entries = old.get(section, {})
+        if is_same_tenant:
+            # The tenant stays implied, so no entry gets the key.
+            for entry in (*old_entries.values(), *new.get(section, {}).values()):
+                entry.pop("tenant", None)
+        else:
+            # Each entry that the file already has must now name its tenant.
+            for name, entry in old_entries.items():
+                if name in (written.get(section) or ()):
                     entry.pop("tenant", None)

@@ -26,8 +26,9 @@ def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] 
     has_moved = False
     for edit in edits:
         if edit.op == "move" and not has_moved:
-            # An item that changes and moves in one splice is not recognized, and would leave its comments
-            # behind. A form moves only one item, and a splice for each move would be slow.
+            # Write the earlier edits first. A splice does not recognize an item that both changes and moves,
+            # and would leave its comments behind. This is done only before the first move, because a form
+            # moves only one item, and a splice for each move would be slow.
             text = splice(text, data)
             has_moved = True
         _check_depth(edit)
@@ -93,17 +94,19 @@ def _edited(value: Any, edit: FileEdit, depth: int) -> Any:
         value = None
     if not isinstance(value, dict | None):
         raise _refusal(edit, f"{path_text(edit.path[:depth])} is not a mapping")
-    keys = dict(value or {})
-    child = _edited(keys.get(step), edit, depth + 1)
-    if child is None and step not in keys:
-        return value
-    if child is None or (not child and _is_optional_collection(edit.path[: depth + 1])):
-        keys.pop(step, None)
+    mapping = dict(value or {})
+    child = _edited(mapping.get(step), edit, depth + 1)
+    is_removed = child is None
+    if is_removed and step not in mapping:
+        return value  # The key was already missing.
+    if is_removed or (not child and _is_optional_collection(edit.path[: depth + 1])):
+        mapping.pop(step, None)
     else:
-        keys[step] = child
+        mapping[step] = child
     if step == "ip":
-        keys.pop("chosen", None)  # Regenerated text has this key, which would ask for automatic addresses.
-    return keys
+        # Regenerated text has the key `chosen`, which would ask for automatic addresses.
+        mapping.pop("chosen", None)
+    return mapping
 
 
 def _edited_list(value: Any, edit: FileEdit, depth: int, index: int) -> Any:
@@ -112,13 +115,15 @@ def _edited_list(value: Any, edit: FileEdit, depth: int, index: int) -> Any:
     is_last_step = depth + 1 == len(edit.path)
     if is_last_step and edit.op == "move":
         _check_index(edit, edit.index, len(items) - 1)
-        items.insert(edit.index or 0, items.pop(index))
+        destination = edit.index or 0  # The check above has ruled out None.
+        items.insert(destination, items.pop(index))
     else:
         item = _edited(items[index], edit, depth + 1)
         if item is None:
             del items[index]
         else:
             items[index] = item
+    # A single value that was written without a list keeps that form.
     return items[0] if len(items) == 1 and not isinstance(value, list) else items
 
 
@@ -150,7 +155,7 @@ def _spelled_like(written: Any, value: Any) -> Any:
             for origin, item in zip(origins, value, strict=True)
         ]
     if written is not None and isinstance(value, list) and len(value) == 1:
-        return _spelled_like(written, value[0])
+        return _spelled_like(written, value[0])  # The file has a single value in place of a list.
     if isinstance(written, str) and isinstance(value, dict) and value.keys() == {"cidr"}:
         return value["cidr"]
     if written is True and value == {}:  # For example, 'dhcp: true' is short for 'dhcp: {}'.

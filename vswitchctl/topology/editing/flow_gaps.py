@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.topology.editing.yaml_layout import COMMENT, Layout, Node
 
-_UP_TO_COMMA: Final = re.compile(r"((?:\s|#.*)*+),")
+_UP_TO_COMMA: Final = re.compile(r"(?P<before>(?:\s|#.*)*+),")
 _REMARK: Final = re.compile(r"[ \t]*#.*")
 
 
@@ -45,19 +45,22 @@ def join_entries(
         return opening_bracket + body + closing_bracket, comments
     usual_lead = _usual_lead(layout, node)
     # Each entry owns the remark after it and the lead before it. Both are removed here once written.
-    remarks = {index: gap.remark for index, gap in enumerate(gaps[1:])}
-    leads = {index: gap.lead for index, gap in enumerate(gaps[1:], start=1)}
+    remarks = {index: gaps[index + 1].remark for index in range(count)}
+    leads = {index: gaps[index].lead for index in range(1, count + 1)}
     parts = [opening_bracket, gaps[0].text]
-    # The closing bracket counts as one more entry.
-    for (index, entry), (next_index, _) in pairwise([*entries, (count, "")]):
+    # The closing bracket counts as one more entry, which has no text and follows the last former entry.
+    bracket_index = count
+    for (index, entry), (next_index, _) in pairwise([*entries, (bracket_index, "")]):
         if index is not None and next_index == index + 1:
             # These two entries were neighbours before, so the text between them stays.
             del remarks[index], leads[index + 1]
             parts += (entry, gaps[index + 1].text)
             continue
         lead = usual_lead if next_index is None else leads.pop(next_index, usual_lead)
+        # A remark runs to the end of its line, so it fits only before a line break.
         remark = remarks.pop(index) if index is not None and lead.startswith("\n") else ""
-        comma = "," if next_index != count or gaps[-1].has_comma else ""
+        is_last = next_index == bracket_index
+        comma = "" if is_last and not gaps[-1].has_comma else ","
         parts += (entry, comma, remark, lead)
     unused_gaps = [*remarks.values(), *leads.values()]
     return "".join(parts) + closing_bracket, COMMENT.findall("\n".join(unused_gaps))
@@ -74,7 +77,7 @@ def _usual_lead(layout: Layout, node: Node) -> str:
 
 def _read_gap(text: str) -> _Gap:
     comma = _UP_TO_COMMA.match(text)
-    rest = comma[1] + text[comma.end() :] if comma else text
-    match = _REMARK.match(rest)
+    without_comma = comma["before"] + text[comma.end() :] if comma else text
+    match = _REMARK.match(without_comma)
     remark = match[0] if match else ""
-    return _Gap(text, has_comma=bool(comma), remark=remark, lead=rest.removeprefix(remark))
+    return _Gap(text, has_comma=bool(comma), remark=remark, lead=without_comma.removeprefix(remark))

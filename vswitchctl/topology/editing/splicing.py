@@ -77,7 +77,8 @@ class _Splicer:
             is_defined = node.anchor in self._anchors
             return written if is_defined and _is_same(self._anchors[node.anchor], wanted) else None
         text: str | None
-        if not node.entries or (node.kind == "flow" and not node.inside):
+        is_pair_without_brackets = node.kind == "flow" and not node.inside  # An example is in '[a: 1]'.
+        if not node.entries or is_pair_without_brackets:
             text = written if _is_same(node.value, wanted) else None
         elif not wanted or not isinstance(wanted, type(node.value)):
             text = None
@@ -113,8 +114,8 @@ class _Splicer:
         if inherited:
             # Keep the merge key behind the entries that preceded it.
             index = indexes[MERGE_KEY]
-            position = sum(entry.origin is not None and entry.origin < index for entry in entries)
-            entries.insert(position, _Wanted(index, MERGE_KEY, merged))
+            preceding = [entry for entry in entries if entry.origin is not None and entry.origin < index]
+            entries.insert(len(preceding), _Wanted(index, MERGE_KEY, merged))
         return entries
 
     def _merged_value(self, node: Node) -> Any:
@@ -159,7 +160,9 @@ class _Splicer:
         text = self._text
         self._displaced += self._layout.comments(entry.start, node.end)
         label = text[entry.start : node.start]
-        if node.kind == "block" or node.start == node.end or "\n" in label:
+        had_no_value = node.start == node.end
+        if node.kind == "block" or had_no_value or "\n" in label:
+            # Keep only the key or the dash, so that the new value follows on the same line.
             label = text[entry.start : entry.label_end] + (" " if entry.key is None else ": ")
         is_quoted = isinstance(value, str) and text.startswith('"', node.start)
         return label + (json_text(value) if is_quoted else flow_text(value)) + text[node.end : entry.end]
@@ -179,7 +182,9 @@ class _Splicer:
             # A group is a series of entries without lines between them. If its last entry goes away, so do
             # the empty lines before that entry.
             is_last_of_group = index + 1 == len(entries) or entries[index + 1].head > entry.end + 1
-            if index in staying or orphaned_comments or gap.strip() or not is_last_of_group:
+            leaves_nothing = index not in staying and not orphaned_comments
+            drops_gap = is_last_of_group and leaves_nothing and not gap.strip()
+            if not drops_gap:
                 lines.append(gap)
             lines += (f"{indent}{comment}\n" for comment in orphaned_comments)
             lines += (self._write_block_entry(node, wanted, entry, indent) for wanted in runs[index])
@@ -198,14 +203,21 @@ class _Splicer:
         self._displaced = []
         body = self._adapt_entry(entry, value)
         if body is None and key is not None and (has_records(value) or self._is_section(parent, value)):
-            self._displaced += self._layout.comments(entry.start, entry.node.end)
-            first, *rest = self._new_lines(parent, wanted, entry.node)
-            body = f"\n{indent}".join((first + self._text[entry.node.end : entry.end], *rest))
-        body = body or self._replace_entry(entry, value)
+            body = self._replace_with_block(parent, entry, wanted, indent)
+        elif not body:
+            body = self._replace_entry(entry, value)
         comments = self._displaced
         self._displaced = enclosing_comments
-        head = self._text[entry.head : entry.start - len(indent)] if entry.head < entry.start else ""
-        return head + "".join(f"{indent}{line}\n" for line in (*comments, body))
+        line_start = entry.start - len(indent)
+        lines_above = self._text[entry.head : line_start] if entry.head < entry.start else ""
+        return lines_above + "".join(f"{indent}{line}\n" for line in (*comments, body))
+
+    def _replace_with_block(self, parent: Node, entry: Entry, wanted: _Wanted, indent: str) -> str:
+        """Return the text of an entry whose new value gets lines of its own."""
+        self._displaced += self._layout.comments(entry.start, entry.node.end)
+        key_line, *value_lines = self._new_lines(parent, wanted, entry.node)
+        trailing_comment = self._text[entry.node.end : entry.end]
+        return f"\n{indent}".join((key_line + trailing_comment, *value_lines))
 
     def _is_section(self, parent: Node, value: Any) -> bool:
         return parent is self._layout.root and isinstance(value, dict) and bool(value)

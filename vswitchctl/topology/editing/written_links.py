@@ -23,13 +23,16 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     if Counter(map(fingerprint, old)) == Counter(map(fingerprint, new)):
         return written
     listed = as_list(written.get("links"))
+    # These are the new links that have no entry yet.
     unwritten = dict(zip(_identities(new), new, strict=True))
     old_identities = _identities(old)
     # Keep each entry of the section `links` whose link still exists.
     entries = []
-    for index, (entry, link, identity) in enumerate(zip(listed, old, old_identities, strict=False)):
+    for index, (entry, old_link) in enumerate(zip(listed, old, strict=False)):
+        identity = old_identities[index]
         if identity in unwritten:
-            entries.append(carry_over(entry, link, unwritten.pop(identity), ("links", index)))
+            new_link = unwritten.pop(identity)
+            entries.append(carry_over(entry, old_link, new_link, ("links", index)))
     implied = dict(zip(old_identities[len(listed) :], old[len(listed) :], strict=True))
     # The link of an endpoint may become a `bridge` key. Any other link needs an entry, unless it is implied.
     by_node = defaultdict[str, list[Data]](list)
@@ -42,7 +45,7 @@ def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
     nodes = dict(written.get("nodes") or {})
     implied_fingerprints = set(map(fingerprint, implied.values()))
     for name, links in by_node.items():
-        if name in nodes and not implied_fingerprints.issuperset(map(fingerprint, links)):
+        if name in nodes and any(fingerprint(link) not in implied_fingerprints for link in links):
             nodes[name], long_links = _with_bridge_keys(nodes[name], links, prefers_keys=not listed)
             entries += long_links
     return _with_sections(written, nodes, entries, had_links=bool(listed))
@@ -87,6 +90,7 @@ def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> t
     has_interface_keys = any(KEY in interface for interface in interfaces.values())
     if not (prefers_keys or has_interface_keys or KEY in node):
         return node, links
+    # This maps the name of an interface to its bridge.
     bridges = dict[str, str]()
     long_links = []
     for link in links:
@@ -105,7 +109,9 @@ def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> t
         node.pop(KEY, None)
     for name, interface in interfaces.items():
         if name not in bridges:
+            # The interface has no link, or its link goes under `links`.
             interfaces[name] = {key: value for key, value in interface.items() if key != KEY}
         elif KEY in interface or bridges[name] != node.get(KEY):
+            # Update the interface's own key, or add one because the node's key does not name this bridge.
             interfaces[name] = {**interface, KEY: bridges[name]}
     return {**node, "interfaces": interfaces}, long_links

@@ -20,7 +20,8 @@ def carry_over(written: Any, old: Any, new: Any, path: Path = ()) -> Any:
     if is_section and isinstance(written, dict | None) and isinstance(old or new, dict):
         # Short forms add entries to a section, which need not be written as long as they stay the same.
         section = _carry_keys(written or {}, old or {}, new or {}, path)
-        return None if not section and new is None else section
+        is_removed = new is None and not section
+        return None if is_removed else section
     if new is None:
         # A list that a short form implies can be removed only by writing an empty list.
         is_implied_list = written is None and isinstance(old, list)
@@ -29,6 +30,7 @@ def carry_over(written: Any, old: Any, new: Any, path: Path = ()) -> Any:
         return _carry_keys(written, old, new, path)
     if written is not None and isinstance(old, list) and isinstance(new, list):
         items = _carry_items(as_list(written), old, new, path)
+        # A single value that was written without a list keeps that form.
         return items[0] if len(items) == 1 and not isinstance(written, list) else items
     return _shorten(new, path)
 

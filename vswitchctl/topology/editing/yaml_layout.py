@@ -71,8 +71,9 @@ class Layout:
 
     def __init__(self, text: str) -> None:
         self.text = text
-        self._comments: list[int] = []
-        self._scanned = 0
+        self._comment_starts: list[int] = []
+        self._scanned_to = 0
+        """The position up to which the text has been searched for comments."""
         self._anchors: dict[str, Any] = {}
         events = parse_events(text)
         self.root = self._read(next(event for event in events if isinstance(event, yaml.NodeEvent)), events)
@@ -80,7 +81,9 @@ class Layout:
 
     def comments(self, start: int, end: int) -> list[str]:
         """Return the comments that begin within a range of the text."""
-        positions = self._comments[bisect_left(self._comments, start) : bisect_left(self._comments, end)]
+        first = bisect_left(self._comment_starts, start)
+        stop = bisect_left(self._comment_starts, end)
+        positions = self._comment_starts[first:stop]
         return [self.text[position : self._line_end(position)] for position in positions]
 
     def column(self, position: int) -> int:
@@ -94,8 +97,10 @@ class Layout:
         return self.text.index("\n", position)
 
     def _scan_comments(self, end: int) -> None:
-        self._comments += (match.start() for match in COMMENT.finditer(self.text, self._scanned, end))
-        self._scanned = end
+        self._comment_starts += (
+            match.start() for match in COMMENT.finditer(self.text, self._scanned_to, end)
+        )
+        self._scanned_to = end
 
     def _read(self, event: Any, events: Iterator[Any]) -> Node:
         start = event.start_mark.index
@@ -115,17 +120,18 @@ class Layout:
         is_block = event.style in ("|", ">")
         # A '#' inside a scalar starts no comment, except on the line of a block scalar's '|' or '>'.
         self._scan_comments(self._line_end(start) if is_block else start)
-        self._scanned = end
-        is_quoted_or_block = bool(event.style)
-        has_string_tag = event.tag is not None and (event.tag == "!" or event.tag.endswith(":str"))
-        is_text = is_quoted_or_block if event.tag is None else has_string_tag
+        self._scanned_to = end
+        # Quotes or a block style make a scalar a string, unless a tag decides.
+        is_text = bool(event.style)
+        if event.tag is not None:
+            is_text = event.tag == "!" or event.tag.endswith(":str")
         value = event.value if is_text else plain_value(event.value)
         # The parser counts the line breaks behind a block scalar as a part of it.
         return Node("scalar", value, start, start + len(self.text[start:end].rstrip()))
 
     def _collection(self, event: Any, events: Iterator[Any]) -> Node:
         """Read a mapping or a list, from its start event up to and including its end event."""
-        start = position = event.start_mark.index
+        start = previous_end = event.start_mark.index
         is_mapping = isinstance(event, yaml.MappingStartEvent)
         is_flow = bool(event.flow_style)
         entries = []
@@ -133,18 +139,19 @@ class Layout:
             if is_mapping:
                 entry = self._read_pair(child, events, is_flow=is_flow)
             else:
-                entry = self._read_item(child, events, previous_end=position, is_flow=is_flow)
+                entry = self._read_item(child, events, previous_end=previous_end, is_flow=is_flow)
             if not is_flow:
                 entry.head = self._find_head(entry.start)
                 entry.end = self._line_end(entry.end)
             entries.append(entry)
-            position = entry.end
+            previous_end = entry.end
         value = _mapping(entries) if is_mapping else [entry.node.value for entry in entries]
         if not is_flow:
-            return Node("block", value, start=entries[0].head, end=position, entries=entries)
+            return Node("block", value, start=entries[0].head, end=previous_end, entries=entries)
         # A flow mapping has no brackets if it is a single pair in a list, as in '[a: 1]'.
         bracket = _BRACKET.match(self.text, start)
-        end = child.end_mark.index if bracket and child.end_mark else position
+        end_event = child
+        end = end_event.end_mark.index if bracket and end_event.end_mark else previous_end
         return Node("flow", value, start, end, entries=entries, inside=bracket.end() if bracket else 0)
 
     def _read_pair(self, key_event: Any, events: Iterator[Any], *, is_flow: bool) -> Entry:
@@ -171,9 +178,9 @@ class Layout:
         if not self.starts_line(position):
             return position
         head = position - self.column(position)
-        index = bisect_left(self._comments, head)
+        index = bisect_left(self._comment_starts, head)
         while index:
-            above = self._comments[index - 1]
+            above = self._comment_starts[index - 1]
             if self._line_end(above) != head - 1 or not self.starts_line(above):
                 break
             head = above - self.column(above)

@@ -22,8 +22,13 @@ def flow_text(value: Any) -> str:
         return "{" + ", ".join(f"{flow_text(key)}: {flow_text(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(map(flow_text, value)) + "]"
-    is_plain = isinstance(value, str) and _NEEDS_NO_QUOTES.fullmatch(value) and plain_value(value) == value
-    return str(value) if is_plain and not describe_ambiguity(value) else json_text(value)
+    is_plain = (
+        isinstance(value, str)
+        and _NEEDS_NO_QUOTES.fullmatch(value)
+        and plain_value(value) == value
+        and not describe_ambiguity(value)
+    )
+    return str(value) if is_plain else json_text(value)
 
 
 def json_text(value: Any) -> str:

@@ -93,7 +93,8 @@ def remove_duplicate_links(links: Iterable[MarkedDict], source: Source) -> list[
     unique_links: dict[object, MarkedDict] = {}
     duplicates = []
     for link in links:
-        if unique_links.setdefault(_link_identity(link), link) is not link:
+        first_of_its_kind = unique_links.setdefault(_link_identity(link), link)
+        if first_of_its_kind is not link:
             duplicates.append(link)
     if duplicates:
         first = duplicates[0]
@@ -111,7 +112,7 @@ def remove_duplicate_links(links: Iterable[MarkedDict], source: Source) -> list[
 def _link_identity(link: MarkedDict) -> object:
     ends = link["ends"]
     if not isinstance(ends, MarkedList):
-        return id(link)
+        return id(link)  # A malformed link is never a duplicate.
     attributes = sorted(
         (key, repr(value)) for key, value in link.items() if key not in ("ends", "description")
     )

@@ -6,7 +6,6 @@ Files that define XML entities are rejected.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, TextWithLine
@@ -65,8 +64,8 @@ class _Reader(XmlReader):
         self.closed: dict[str, list[MarkedDict]] = {}
         """The attributes of all finished elements, by the type of the element."""
         self.graph: AttributedGraph | None = None
-        self.data_key: _KeyReference | None = None
-        """The key of the latest <key> or <data> element."""
+        self.latest_key: _KeyReference | None = None
+        """The key of the latest <key> or <data> element, to which the next <default> or text belongs."""
         self.text_start_line = 0
         self.text: list[str] = []
 
@@ -90,7 +89,7 @@ class _Reader(XmlReader):
             self.text = []
             self.text_start_line = self.place.line
             if element == "data":
-                self.data_key = _KeyReference("data", xml.get("key", ""))
+                self.latest_key = _KeyReference("data", xml.get("key", ""))
 
     def _start_key(self, xml: dict[str, str]) -> None:
         identifier = xml.get("id", "")
@@ -98,7 +97,7 @@ class _Reader(XmlReader):
             self.keys[identifier] = xml["attr.name"]
         if xml.get("attr.type") == "boolean":
             self.booleans.add(identifier)
-        self.data_key = _KeyReference(xml.get("for", "all"), identifier)
+        self.latest_key = _KeyReference(xml.get("for", "all"), identifier)
 
     def _start_graph(self, xml: dict[str, str]) -> None:
         if self.graph is None:
@@ -115,8 +114,8 @@ class _Reader(XmlReader):
         self.text.append(text)
 
     def end(self, element: str) -> None:
-        if element == "default" and self.data_key is not None:
-            self.defaults[self.data_key] = "".join(self.text)
+        if element == "default" and self.latest_key is not None:
+            self.defaults[self.latest_key] = "".join(self.text)
         elif element == "data":
             self._end_data()
         elif element in _LABELS and self.open:
@@ -129,7 +128,7 @@ class _Reader(XmlReader):
             self._close(self.open.pop())
 
     def _end_data(self) -> None:
-        identifier = self.data_key.identifier if self.data_key else ""
+        identifier = self.latest_key.identifier if self.latest_key else ""
         key = self.keys.get(identifier)
         if key is None or not self.open:
             return
@@ -152,45 +151,47 @@ class _Reader(XmlReader):
         """Return an attribute value as a boolean if GraphML declares that type, or else as a string."""
         return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
 
-    def _close(self, part: _OpenElement) -> None:
-        assert self.graph is not None  # noqa: S101 - a part is open only inside a graph
-        attributes = part.attributes
-        if part.label and "label" not in attributes:
-            attributes.put("label", part.label, attributes.place)
+    def _close(self, finished: _OpenElement) -> None:
+        assert self.graph is not None  # noqa: S101 - an element is open only inside a graph
+        attributes = finished.attributes
+        if finished.label and "label" not in attributes:
+            attributes.put("label", finished.label, attributes.place)
         has_kind = "kind" in attributes
-        self.closed.setdefault(part.element, []).append(attributes)
-        if part.element == "edge":
-            source = part.xml.get("source", "")
-            target = part.xml.get("target", "")
-            ports = (part.xml.get("sourceport", ""), part.xml.get("targetport", ""))
+        self.closed.setdefault(finished.element, []).append(attributes)
+        if finished.element == "edge":
+            source = finished.xml.get("source", "")
+            target = finished.xml.get("target", "")
+            ports = (finished.xml.get("sourceport", ""), finished.xml.get("targetport", ""))
             self.graph.edges.append(Edge(source, target, attributes, ports))
-        elif part.element == "hyperedge":
-            self.graph.hyperedges.append(Hyperedge(tuple(part.ends), attributes))
-        elif part.element == "node" and part.box and not has_kind:
-            self.graph.boxes[part.xml.get("id", "")] = attributes
-        elif part.element == "node":
-            self._add_node(self.graph.vertices, part.xml.get("id", ""), attributes)
+        elif finished.element == "hyperedge":
+            self.graph.hyperedges.append(Hyperedge(tuple(finished.ends), attributes))
+        elif finished.element == "node" and finished.box and not has_kind:
+            self.graph.boxes[finished.xml.get("id", "")] = attributes
+        elif finished.element == "node":
+            self._add_node(self.graph.vertices, finished.xml.get("id", ""), attributes)
 
     def apply_defaults(self) -> bool:
         """Fill in missing attributes with the default values that the GraphML file declares.
 
         If the result would be too large, report an error and return False.
         """
-        uses = [(self._defaults_of(element), parts) for element, parts in self.closed.items()]
-        error = defaults_error(*((defaults, len(parts)) for defaults, parts in uses))
+        # Each type of element has its default values, and the attribute mappings that receive them.
+        uses = [(self._defaults_of(element), receivers) for element, receivers in self.closed.items()]
+        error = defaults_error(*((defaults, len(receivers)) for defaults, receivers in uses))
         if error is not None:
             self.source.error(0, (), *error)
             return False
-        for defaults, parts in uses:
-            for attributes, (key, value) in product(parts, defaults.items()):
-                if key not in attributes:
-                    attributes.put(key, value, attributes.place)
+        for defaults, receivers in uses:
+            for attributes in receivers:
+                for key, value in defaults.items():
+                    if key not in attributes:
+                        attributes.put(key, value, attributes.place)
         return True
 
     def _defaults_of(self, element: str) -> dict[str, str | bool]:
         defaults: dict[str, str | bool] = {}
-        for (kind, identifier), text in self.defaults.items():
-            if identifier in self.keys and kind in (element, "all"):
+        for (applies_to, identifier), text in self.defaults.items():
+            if identifier in self.keys and applies_to in (element, "all"):
                 defaults.setdefault(self.keys[identifier], self._value(identifier, text))
         return defaults
 

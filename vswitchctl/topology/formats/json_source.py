@@ -49,7 +49,7 @@ class _Reader:
         self.place = Place(source.place.file, 1)
         self.stack: list[tuple[MarkedDict | MarkedList, Path]] = []
         # The key that is being read in each container of `stack`, or '' if there is none.
-        self.keys: list[tuple[str, Place]] = []
+        self.keys: list[str] = []
         self.values = 0
 
     def stop(self, message: str, remedy: str) -> Unreadable:
@@ -62,7 +62,7 @@ class _Reader:
         container, path = self.stack[-1]
         if isinstance(container, MarkedList):
             return (*path, len(container))
-        key, _ = self.keys[-1]
+        key = self.keys[-1]
         return (*path, key) if key else path
 
     def peek(self) -> str:
@@ -149,7 +149,7 @@ class _Reader:
             )
         container = MarkedDict(self.place) if first == "{" else MarkedList(self.place)
         self.stack.append((container, self.path()))
-        self.keys.append(("", self.place))
+        self.keys.append("")
         self.position += 1
         return container
 
@@ -164,16 +164,17 @@ class _Reader:
             return True
         if items:
             self.take(",", "a comma")
-            self.peek()
+            self.peek()  # This advances `self.place` to the line of the value.
         depth = len(self.stack)
         place = self.place
         value = self._value()
         items.put(value, place)
-        return len(self.stack) == depth and self.peek() == "]"
+        opened_container = len(self.stack) != depth
+        return not opened_container and self.peek() == "]"
 
     def _read_object_member(self, pairs: MarkedDict) -> bool:
         """Read the next member. Return True if the object ends here, and no nested container is open."""
-        self.keys[-1] = ("", self.place)
+        self.keys[-1] = ""
         if self.peek() == "}":
             return True
         if pairs:
@@ -185,18 +186,20 @@ class _Reader:
             )
         place = self.place
         key = self.string()
-        self.keys[-1] = (key, place)
+        self.keys[-1] = key
         self.take(":", "a colon")
-        self.peek()
+        self.peek()  # This advances `self.place` to the line of the value.
         depth = len(self.stack)
         value_place = self.place
         if key in pairs:
             self.source.twice(f"key {shown(key)}", (pairs.places[key], place), self.path())
         value = self._value()
         if key not in pairs:
-            container = isinstance(value, MarkedDict | MarkedList)
-            pairs.put(key, value, place if container else value_place)
-        return len(self.stack) == depth and self.peek() == "}"
+            # A container may begin on a later line, so its errors point to the line of its key.
+            is_container = isinstance(value, MarkedDict | MarkedList)
+            pairs.put(key, value, place if is_container else value_place)
+        opened_container = len(self.stack) != depth
+        return not opened_container and self.peek() == "}"
 
 
 def read_json(text: str, file: str) -> Source:

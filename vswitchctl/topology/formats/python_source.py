@@ -31,9 +31,9 @@ def run_file(path: FilePath) -> Document:
     The variable must hold a TopologyBuilder, a Topology or a networkx graph.
     """
     # Read the file first, so that a read error is not reported as a Python error.
-    skipped = tuple(_skipped_guards(path.read_bytes(), str(path)))
+    guard_warnings = tuple(_skipped_guards(path.read_bytes(), str(path)))
     document = _run(path)
-    return replace(document, findings=sort_findings((*document.findings, *skipped)))
+    return replace(document, findings=sort_findings((*document.findings, *guard_warnings)))
 
 
 def _skipped_guards(program: bytes, file: str) -> Iterator[Finding]:

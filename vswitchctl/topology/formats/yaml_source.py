@@ -69,19 +69,24 @@ def describe_ambiguity(text: str) -> tuple[str, str] | None:
     For example, the YAML 1.1 type repository defines 'no' as a boolean and '010' as an octal number. Return
     None if all YAML parsers agree on the value.
     """
-    pattern = next((pattern for pattern, _ in _AMBIGUOUS_PATTERNS if pattern.fullmatch(text)), None)
-    if pattern is None or text.strip("+-") == "0":
+    for pattern, template in _AMBIGUOUS_PATTERNS:
+        if pattern.fullmatch(text):
+            return _describe_match(text, pattern, template)
+    return None
+
+
+def _describe_match(text: str, pattern: re.Pattern[str], template: str) -> tuple[str, str] | None:
+    """Return the message and the fix for a text that matches an ambiguous pattern, or None if it is safe."""
+    if text.strip("+-") == "0":
         return None
     if pattern is _BASE60 and text.startswith("0"):  # An integer in base 60 has no leading zero.
         return None
     subject = "this MAC address" if _MAC.fullmatch(text) else shown(text)
-    message = dict(_AMBIGUOUS_PATTERNS)[pattern].format(subject)
+    message = template.format(subject)
     written = shown(text, quoted=False)
     if pattern is _OCTAL:
-        return (
-            message,
-            f'write {written.lstrip("+-0o") or 0} if you mean a number, or "{written}" if you mean a string',
-        )
+        digits = written.lstrip("+-0o") or "0"
+        return message, f'write {digits} if you mean a number, or "{written}" if you mean a string'
     number = _to_plain_digits(text) if pattern is _ODD_NUMBER else ""
     if number:
         return message, f'write {number} if you mean a number, or "{written}" if you mean a string'
@@ -149,11 +154,13 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        # Count the nested YAML anchors separately, because two anchors can have the same name.
+        # This is the number of open anchors. It can exceed the size of the set, because names can repeat.
         self.anchor_depth = 0
-        self.count = 0
-        # Track the size of anchored text, so that YAML aliases cannot expand to a huge document.
+        self.value_count = 0
+        # This running total grows with each anchored scalar and each alias. Its growth between the start and
+        # the end of an anchored collection is the size of that collection's text.
         self.anchored_bytes = 0
+        # This is the text that aliases have added, which is limited to `MAX_REPEATED_BYTES`.
         self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
@@ -209,8 +216,8 @@ class _Composer:
         return (*frame.path, frame.key) if isinstance(frame.key, str) else frame.path
 
     def _count_values(self, size: int) -> None:
-        self.count += size
-        if self.count > MAX_NODES:
+        self.value_count += size
+        if self.value_count > MAX_NODES:
             message, remedy = describe_too_many_values()
             self._stop(message, f"use fewer YAML aliases ('*name'), or {remedy}" if self.anchors else remedy)
 
@@ -292,6 +299,7 @@ class _Composer:
         self._add_value(value, size=1, height=0, place=self.place)
 
     def _key_text(self, event: yaml.ScalarEvent) -> Any:
+        """Return the text of a key, or `_DROPPED` if it is empty. Report a boolean or a float as a key."""
         # PyYAML sets `implicit[0]` for a scalar without quotes.
         if event.implicit[0] and event.tag is None and event.value == "<<":
             return event.value
@@ -350,7 +358,7 @@ class _Composer:
         frame = self.stack[-1]
         frame.size += size
         if frame.height <= height:
-            frame.height = height + 1
+            frame.height = height + 1  # A collection is one level higher than its highest value.
         if isinstance(frame.container, MarkedList):
             frame.container.put(value, place)
         elif frame.key is _NO_KEY:

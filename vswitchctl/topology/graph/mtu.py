@@ -98,7 +98,10 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
 
     def deliverable_mtu(name: str, place: str) -> int:
         """Return the size of the largest packet that can be routed from a place into a network."""
-        if tunnels is not None and not tunnels.hosts[name] <= {place}:
+        if tunnels is None:
+            return path_mtus[name]
+        is_local = tunnels.hosts[name] <= {place}
+        if not is_local:
             return min(path_mtus[name], tunnels.mtu)  # Some destinations lie behind a tunnel.
         return path_mtus[name]
 
@@ -107,10 +110,11 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
         for router in topology.routers.values():
             names = networks_of(router)
             # Two are enough to find the largest packet from any network other than a given one.
-            largest = nlargest(2, ((largest_packet(name, place), name) for name in names))
+            sizes_and_sources = ((largest_packet(name, place), name) for name in names)
+            two_largest = nlargest(2, sizes_and_sources)
             for name in names:
                 mtu = deliverable_mtu(name, place)
-                if any(mtu < size for size, source in largest if source != name):
+                if any(mtu < size for size, source in two_largest if source != name):
                     limits[name] = mtu
         return limits
 
@@ -219,17 +223,19 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
         return declared
     routers = router_of(topology)
     router_hosts = defaultdict[str, set[str]](set)
-    for name, router in routers.items():
+    for network, router in routers.items():
         # Tolerate an unknown network, because this code also runs on invalid topologies.
-        router_hosts[router].update(tunnels.hosts.get(name, ()))
-    for name, nat_routers in group_routers_by_outside_network(topology).items():
+        router_hosts[router].update(tunnels.hosts.get(network, ()))
+    for network, nat_routers in group_routers_by_outside_network(topology).items():
         for router in nat_routers:
-            router_hosts[router].update(tunnels.hosts.get(name, ()))
+            router_hosts[router].update(tunnels.hosts.get(network, ()))
 
     def crosses_tunnels(name: str, mtu: int) -> bool:
         hosts = tunnels.hosts[name]
-        if len(hosts) == 1 and all(mtu > _find_underlay_host(topology, host).mtu for host in hosts):
-            return False  # This is the exception for local traffic in the module's docstring.
+        if len(hosts) == 1:
+            (only_host,) = hosts
+            if mtu > _find_underlay_host(topology, only_host).mtu:
+                return False  # This is the exception for local traffic in the module's docstring.
         if name in routers:
             return len(router_hosts[routers[name]]) > 1
         return len(hosts) > 1

@@ -64,7 +64,10 @@ if TYPE_CHECKING:
     import networkx as nx
 
 Hop = tuple[str, str]
-"""A link between two switches, as the sorted pair of their names."""
+"""A link between two switches, as the sorted pair of their names.
+
+The type also serves for the unsorted keys (switch, LAN) and (switch, destination).
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,14 +220,14 @@ def wires(topology: Topology, failed: FailedLinks = frozenset()) -> LinkIndex:
 def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     nodes, interfaces, _ = index_nodes(topology)
     attached: dict[str, dict[str, str]] = {network: {} for network in topology.networks}
-    entries = defaultdict[str, set[str]](set)
+    network_entries = defaultdict[str, set[str]](set)
     switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCH_TYPES}
     switches = sorted(switch_nodes)
     trunks = []
     bridges = {name for name, node in switch_nodes.items() if is_managed_bridge(node)}
     # The network of each switch that carries only one, such as a Linux bridge.
     single_networks = {
-        name: carried for name, node in switch_nodes.items() if (carried := only_network(node))
+        name: its_network for name, node in switch_nodes.items() if (its_network := only_network(node))
     }
     for link in topology.links:
         a, b = link.ends
@@ -234,8 +237,9 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
             network = interfaces[end].network
             if network in attached:
                 attached[network][end] = peer
-                entries[network].add(peer)
+                network_entries[network].add(peer)
                 continue
+        # Any other link may join two switches, and may attach either of its ends to a switch.
         if a in switch_nodes and b in switch_nodes:
             trunks.append((*pair(a, b), link.cost))
         for end, peer in ((a, b), (b, a)):
@@ -247,8 +251,8 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
                     # Traffic enters a bridge from an endpoint, an uplink or a Linux bridge.
                     entering_networks = (single_networks[end],) if end in single_networks else networks
                     for network in entering_networks:
-                        entries[network].add(peer)
-    router_entries = _find_router_entries(topology, entries)
+                        network_entries[network].add(peer)
+    router_entries = _find_router_entries(topology, network_entries)
     overlays = {name for name in switches if type(nodes[name]) is Overlay}
     switch_links = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
     floating = frozenset(find_virtual_ip_ranges(topology))
@@ -262,7 +266,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
         floating=floating,
         lans=lans,
         failed=failed,
-        network_entries=dict(entries),
+        network_entries=dict(network_entries),
         overlays=frozenset(overlays),
         linux_bridges=tuple(single_networks.items()),
     )
@@ -322,13 +326,13 @@ class NetworkShape(NamedTuple):
 def network_shape(links: LinkIndex, network: str, further: Collection[str] = ()) -> NetworkShape:
     """Collect the inputs for `compute_paths`. The switches in `further` always receive broadcasts."""
     # The Linux bridges of other networks cannot carry this one.
-    foreign = {name for name, carried in links.linux_bridges if carried != network}
+    foreign = {name for name, its_network in links.linux_bridges if its_network != network}
     destinations = frozenset(links.attached.get(network, {}).values())
     entries = links.entries.get(links.routers.get(network, ""), frozenset())
     switches = tuple(name for name in links.switches if name not in foreign) if foreign else links.switches
     return NetworkShape(
         switches=switches,
-        linux_bridges=frozenset(name for name, carried in links.linux_bridges if carried == network),
+        linux_bridges=frozenset(name for name, its_network in links.linux_bridges if its_network == network),
         overlays=links.overlays,
         trunks=links.trunks,
         uplinks=links.lan_uplinks(network),
@@ -345,7 +349,8 @@ def build_network_graph(topology: Topology, network: str, links: LinkIndex | Non
 
 
 def _build_graph(shape: NetworkShape) -> nx.Graph:
-    graph = graph_type()()
+    graph_class = graph_type()
+    graph = graph_class()
     for name in shape.switches:
         graph.add_node(name, linux=name in shape.linux_bridges)
     for a, b, cost in shape.trunks:
@@ -386,7 +391,7 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
     uplinks = _choose_uplinks(shape.uplinks, shape.failed)
     lans = set(filter(is_lan, graph))
     forest = spanning_forest(graph)
-    used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
+    used_uplinks = {uplink for (switch, lan), uplink in uplinks.items() if forest.has_edge(switch, lan)}
     blocked = {uplink for uplink, _, _ in shape.uplinks} - used_uplinks
     receivers = {*shape.receiving, *lans}
     if entries:
@@ -398,11 +403,12 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
     hops = next_hops(unicast_links, {*tree, *entries}, destinations)
     # An edge to a LAN stands for an uplink, so it does not count as a link between switches.
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
-    carried = flooded | {
+    unicast_hops = {
         pair(switch, next_hop)
         for (switch, _), next_hop in hops.items()
         if lans.isdisjoint((switch, next_hop))
     }
+    carried = flooded | unicast_hops
     meshes = _find_overlay_members(shape.overlays, carried)
     switches = set(tree) | {switch for switch, _ in hops} | set(hops.values())
     return Forwarding(

@@ -35,7 +35,8 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
     by the network's VLAN tag. `attached[network]` maps each uplink to its switch.
     """
     lans = defaultdict[str, dict[str, str]](dict)
-    tagged = defaultdict[tuple[str, int], list[str]](list)
+    # This maps (network, VLAN tag) to the uplinks that have no `lan` setting.
+    uplinks_by_tag = defaultdict[tuple[str, int], list[str]](list)
     for name, node in index_nodes(topology).infrastructure.items():
         if type(node) is not Uplink or node.lan == SEPARATE:
             continue
@@ -46,8 +47,8 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
             if lan is not None:
                 lans[network][name] = lan
             elif network in node.trunk:
-                tagged[network, node.trunk[network]].append(name)
-    shared = {key: names for key, names in tagged.items() if len(names) > 1}
+                uplinks_by_tag[network, node.trunk[network]].append(name)
+    shared = {key: names for key, names in uplinks_by_tag.items() if len(names) > 1}
     places = placement(topology) if shared else {}
     for (network, vlan), names in shared.items():
         if len({places.get(attached[network][name]) for name in names}) > 1:
@@ -57,6 +58,7 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
 
 def networks_of(uplink: Uplink) -> Collection[str]:
     """Return the networks that an uplink carries."""
+    # The dict serves as a set that keeps the order.
     return dict.fromkeys(chain([uplink.network] if uplink.network else [], uplink.trunk))
 
 

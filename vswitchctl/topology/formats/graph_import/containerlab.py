@@ -73,7 +73,8 @@ def _link_endpoints(link: Any) -> Iterator[tuple[str, str]]:
     if not isinstance(link, MarkedDict):
         return
     endpoints = link.get("endpoints")
-    for endpoint in endpoints if isinstance(endpoints, MarkedList) else [link.get("endpoint")]:
+    candidates = endpoints if isinstance(endpoints, MarkedList) else [link.get("endpoint")]
+    for endpoint in candidates:
         if isinstance(endpoint, MarkedDict) and "node" in endpoint:
             yield str(endpoint["node"]), str(endpoint.get("interface", ""))
         elif isinstance(endpoint, str):

@@ -56,10 +56,10 @@ def simplify_edges(graph: AttributedGraph, notes: Notes) -> None:
 
 def _convert_hyperedge(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -> None:
     ends = segment.ends
-    if len(ends) < 2:
-        notes.add(
-            "ignored 1 link with only one endpoint", "ignored {count} links with only one endpoint", len(ends)
-        )
+    if not ends:
+        return
+    if len(ends) == 1:
+        notes.add("ignored 1 link with only one endpoint", "ignored {count} links with only one endpoint")
     elif len(ends) == 2:
         (a, port), (b, peer_port) = ends
         graph.edges.append(Edge(a, b, segment.attributes, (port, peer_port)))
@@ -94,7 +94,7 @@ def insert_bridges_between_hosts(graph: AttributedGraph, labels: dict[str, str],
             "inserted one bridge into each of the {count} direct links between hosts",
         )
         place = edge.attributes.place
-        bridge_id = f"link {len(edges)}"
+        bridge_id = f"link {len(edges)}"  # The number only makes the ID unique.
         graph.vertices.put(bridge_id, mark({"kind": "bridge"}, place), place)
         labels[bridge_id] = f"{labels.get(a) or a}-{labels.get(b) or b}"
         edges.append(edge._replace(target=bridge_id, ports=(edge.ports[0], "")))
@@ -114,7 +114,8 @@ def merge_parallel_links(graph: AttributedGraph, notes: Notes) -> None:
             (end, port if is_endpoint(graph.vertices[end]) else "") for end, port in ends
         )
         key = attachment_points, str(edge.attributes.get("interface"))
-        if edge.attributes["cost"] < cheapest_edges.setdefault(key, edge).attributes["cost"]:
+        cheapest = cheapest_edges.setdefault(key, edge)
+        if edge.attributes["cost"] < cheapest.attributes["cost"]:
             cheapest_edges[key] = edge
     notes.add(
         "ignored 1 parallel link, and used only the link with the lowest cost between each pair of nodes",

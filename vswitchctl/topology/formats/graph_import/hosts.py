@@ -43,22 +43,19 @@ def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
         node = graph.vertices[name]
         if "tenant" not in node:
             node.put("tenant", tenant, node.place)
+    # `ports[edge_index][side]` is the name of a port. The loop below replaces those of new interfaces.
     ports = [list(edge.ports) for edge in graph.edges]
-    # The edges of each node, as (edge index, side). Side 0 is the source, and side 1 is the target.
-    links: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
-    for number, edge in enumerate(graph.edges):
-        for side, end in enumerate((edge.source, edge.target)):
-            links[end].append((number, side))
+    attachments = _find_attachments(graph)
     networks = _NetworkNames(graph)
     for name, node in graph.vertices.items():
-        if name not in without_interfaces or not links[name]:
+        if name not in without_interfaces or not attachments[name]:
             continue
-        names = DeviceNames()
+        port_names = DeviceNames()
         interfaces = MarkedDict(node.place)
-        for number, side in links[name]:
-            edge = graph.edges[number]
-            port = names.give(IFNAME_MAX, ports[number][side], f"eth{len(interfaces) + 1}")
-            ports[number][side] = port
+        for edge_index, side in attachments[name]:
+            edge = graph.edges[edge_index]
+            port = port_names.give(IFNAME_MAX, ports[edge_index][side], f"eth{len(interfaces) + 1}")
+            ports[edge_index][side] = port
             switch = edge.target if side == 0 else edge.source
             network = networks.of(str(node["tenant"]), switch, edge)
             interfaces.put(port, mark({"network": network}, node.place), node.place)
@@ -67,6 +64,15 @@ def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
         edge._replace(ports=(a, b), attributes=edge.attributes.without(NETWORK))
         for edge, (a, b) in zip(graph.edges, ports, strict=True)
     ]
+
+
+def _find_attachments(graph: AttributedGraph) -> defaultdict[str, list[tuple[int, int]]]:
+    """Map each node to its edges, as (edge index, side). Side 0 is the source, and side 1 is the target."""
+    attachments: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
+    for edge_index, edge in enumerate(graph.edges):
+        for side, end in enumerate((edge.source, edge.target)):
+            attachments[end].append((edge_index, side))
+    return attachments
 
 
 def _lacks_interfaces(node: MarkedDict) -> bool:
@@ -98,4 +104,5 @@ class _NetworkNames:
             return declared_name
         number = len(self._names) + 1
         new_name = f"lan-{number}" if number > 1 else "lan"
-        return self._names.setdefault((tenant, self._component_of.get(switch, 0)), new_name)
+        component = self._component_of.get(switch, 0)  # A peer that is no bridge counts as the first group.
+        return self._names.setdefault((tenant, component), new_name)

@@ -29,9 +29,11 @@ def rename_nodes(graph: AttributedGraph, labels: dict[str, str], native: set[str
         identifier: NAME_MAX if is_endpoint(node) else IFNAME_MAX
         for identifier, node in graph.vertices.items()
     }
-    assigned_names = {
-        key: text for key, text in preferred_names.items() if names.take(text, max_lengths[key])
-    }
+    # Reserve the names that are valid as they are, before any name is derived.
+    assigned_names: dict[str, str] = {}
+    for identifier, text in preferred_names.items():
+        if names.take(text, max_lengths[identifier]):
+            assigned_names[identifier] = text
     renamed_count = 0
     vertices = MarkedDict(graph.vertices.place)
     for identifier, node in graph.vertices.items():

@@ -89,18 +89,26 @@ def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
             else:
                 yield str(node), (MarkedDict(place), place)
     groups = data.get("groups")
-    if not isinstance(groups, MarkedDict):
-        return
-    node_names = {str(node.get("name") if isinstance(node, MarkedDict) else node) for node in nodes or ()}
-    for group in groups:
-        if (
-            get_dotted_key(groups, "_auto_create") is True
-            or get_dotted_key(groups[group], "_auto_create") is True
-        ):
-            for member in _members(groups[group]):
-                if member not in node_names and member not in groups:
-                    node_names.add(member)
-                    yield member, (MarkedDict(groups.places[group]), groups.places[group])
+    if isinstance(groups, MarkedDict):
+        declared_names = {_node_name(node) for node in nodes or ()}
+        for name, place in _auto_created_nodes(groups, declared_names):
+            yield name, (MarkedDict(place), place)
+
+
+def _node_name(node: Any) -> str:
+    return str(node.get("name") if isinstance(node, MarkedDict) else node)
+
+
+def _auto_created_nodes(groups: MarkedDict, declared_names: set[str]) -> Iterator[tuple[str, Place]]:
+    """Yield the name of each node that `_auto_create` adds, with the file position of its group."""
+    known_names = set(declared_names)
+    applies_to_all = get_dotted_key(groups, "_auto_create") is True
+    for group_name, group in groups.items():
+        if applies_to_all or get_dotted_key(group, "_auto_create") is True:
+            for member in _members(group):
+                if member not in known_names and member not in groups:
+                    known_names.add(member)
+                    yield member, groups.places[group_name]
 
 
 def _members(group: Any) -> list[str]:
@@ -133,10 +141,11 @@ def _is_host(settings: list[MarkedDict], data: MarkedDict) -> bool:
     The `role` setting of the node or its groups decides. If no role is set, the device type decides.
     """
     role = next((part["role"] for part in settings if "role" in part), None)
-    device = next(
-        (part["device"] for part in settings if "device" in part), get_dotted_key(data, "defaults.device")
-    )
-    return role == "host" if role is not None else device in _HOST_DEVICES
+    if role is not None:
+        return bool(role == "host")
+    default_device = get_dotted_key(data, "defaults.device")
+    device = next((part["device"] for part in settings if "device" in part), default_device)
+    return device in _HOST_DEVICES
 
 
 def _links(data: MarkedDict) -> Iterator[tuple[Any, Place]]:
@@ -186,7 +195,10 @@ def _linked_nodes(link: Any, nodes: dict[str, Any]) -> Iterator[str]:
     A link has the form 'r1-r2', [r1, r2], {r1: ..., r2: ...} or {interfaces: [{node: r1}, ...]}.
     """
     if isinstance(link, str):
-        yield from [link] if link in nodes else filter(None, link.split("-"))
+        if link in nodes:  # The text is the name of one node, which may contain a hyphen.
+            yield link
+        else:
+            yield from (name for name in link.split("-") if name)
         return
     interfaces = link.get("interfaces") if isinstance(link, MarkedDict) else link
     if isinstance(interfaces, MarkedList):

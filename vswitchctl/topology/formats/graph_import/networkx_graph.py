@@ -32,10 +32,10 @@ def networkx_data(graph: nx.Graph, source: Source) -> MarkedDict | None:
     if not apply_defaults(attributed, source):
         return None
     notes = Notes()
-    parts = (attributed.attributes, *attributed.vertices.values())
+    attribute_sets = (attributed.attributes, *attributed.vertices.values())
     if has_kinds(attributed):
         _complete(attributed, notes)
-    elif attributed.vertices and not any("acls" in part for part in parts):
+    elif attributed.vertices and not any("acls" in attributes for attributes in attribute_sets):
         attributed.directed = graph.is_directed()
         convert(attributed, name="", tenant="local", notes=notes)
     data = topology_data(attributed, source, UnknownAttributes(ignore=notes.attribute))
@@ -70,7 +70,7 @@ def _complete(graph: AttributedGraph, notes: Notes) -> None:
     name = graph.attributes.get("name")
     if isinstance(name, str) and " " in name and as_name(name):
         graph.attributes["name"] = as_name(name)
-        notes.add(f"named the topology '{as_name(name)}'", "")
+        notes.add(singular=f"named the topology '{as_name(name)}'", plural="")
     for vertex in graph.vertices.values():
         has_keys = any(is_topology_attribute("nodes", key) for key in vertex if key != "name")
         if not has_keys and not has_host_role(vertex):
