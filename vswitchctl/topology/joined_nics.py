@@ -93,9 +93,12 @@ class JoinedNodes:
         return self._add(stored, members) if members else stored
 
 
-def _add_joined_nics(join: Latest[_JoinedLayout], stored: Stored, members: tuple[JoinedNic, ...]) -> Stored:
+def _add_joined_nics(
+    build_layout: Latest[_JoinedLayout], stored: Stored, members: tuple[JoinedNic, ...]
+) -> Stored:
     topology = stored.topology
-    joined = join(
+    # This calls `_build_joined_layout` with separate sections, so that edits of others keep its cache.
+    joined = build_layout(
         topology.name,
         topology.nodes,
         topology.links,
@@ -108,12 +111,12 @@ def _add_joined_nics(join: Latest[_JoinedLayout], stored: Stored, members: tuple
         members,
     )
     sources = dict(flat_sources(stored.sources))
-    lines = {entity: sources.get(origin, "") for entity, origin in joined.sources.items()}
+    locations = {entity: sources.get(origin, "") for entity, origin in joined.sources.items()}
     return replace(
         stored,
         topology=topology.model_copy(update={"nodes": joined.nodes, "links": joined.links}),
         document=stored.declared,
-        sources=ChainMap(lines, sources),
+        sources=ChainMap(locations, sources),
         zones=joined.zones,
         meters=joined.meters,
         joined_nics=members,
@@ -229,7 +232,7 @@ class _JoinedNicCollector:
         `names` maps (network, VM name) to NICs. If several VMs have the same name, the name refers to the
         first VM listed.
         """
-        self._domain_by_name = {name: nics[0].domain for name, nics in names.items()}
+        self._domain_by_name = {network_and_name: nics[0].domain for network_and_name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
         self.links: list[Link] = []
         self.sources: dict[str, str] = {}
@@ -298,25 +301,30 @@ class _JoinedNicCollector:
         interface = _interface(member.network, member.ip, held_name, group_name, _SameGroup(group))
         self._record_addresses(end, interface, member.mac)
         node = node.model_copy(update={"interfaces": {**node.interfaces, member.mac: interface}})
-        self.nodes[name] = node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
+        node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
+        self.nodes[name] = node
         for trunk_network in self._find_trunk_networks(member, group):
             self._macs[member.mac].append((end, trunk_network))
         self._add_link(_link(end, bridge), end, origin)
-        vlans = unlinked({name: node.interfaces}, {end: bridge}, ()) if interface.trunk else ()
-        for ends in vlans:
-            self._add_link(Link(ends=ends, kind="vlan"), ends[0], origin)
+        if interface.trunk:
+            for ends in unlinked(interfaces={name: node.interfaces}, switches={end: bridge}, linked=()):
+                self._add_link(Link(ends=ends, kind="vlan"), ends[0], origin)
         self.meters[end] = member.meter
         if interface.acls:
             self.zones[end] = member.zone
 
     def _add_link(self, link: Link, end: str, origin: str) -> None:
         self.links.append(link)
-        self.sources[Section.INTERFACES.id(end)] = self.sources[Section.LINKS.id(link_name(link))] = origin
+        self.sources[Section.INTERFACES.id(end)] = origin
+        self.sources[Section.LINKS.id(link_name(link))] = origin
 
     def _choose_bridge(self, member: JoinedNic) -> str | None:
-        host = member.host if self._declared.hosts else HOME
-        may_have_bridge = self._declared.hosts or self._home in ("", member.host)
-        return self._bridges.choose(member.network, host) if may_have_bridge else None
+        if self._declared.hosts:
+            return self._bridges.choose(member.network, member.host)
+        # A topology without `hosts` has bridges only on its home host.
+        if self._home and self._home != member.host:
+            return None
+        return self._bridges.choose(member.network, HOME)
 
     def _choose_node_name(self, member: JoinedNic, tenant: str) -> str:
         """Choose a unique node name for the VM that has this NIC.
@@ -367,8 +375,8 @@ class _JoinedNicCollector:
 
     def _problems(self, member: JoinedNic, network: Network) -> Iterator[str]:
         """Yield the reasons why a NIC cannot join its network."""
-        group, policy = find_port_group(network, member.portgroup)
-        networks = (member.network, *self._find_trunk_networks(member, policy))
+        group_name, group = find_port_group(network, member.portgroup)
+        networks = (member.network, *self._find_trunk_networks(member, group))
         yield from self._mac_problems(member.mac, networks)
         for end, owner_network in self._macs.get(member.mac, ()):
             if owner_network in networks:
@@ -379,9 +387,10 @@ class _JoinedNicCollector:
                 yield text
             elif self._declared.networks[owner_network].tenant != network.tenant:
                 yield OTHER_TENANT_MESSAGE
-        if policy is None:
-            remedy = suggest_name(group, network.portgroups, "the port groups are")
-            yield f"the network has no port group '{group}'; {remedy or 'add the port group to the network'}"
+        if group is None:
+            hint = suggest_name(group_name, network.portgroups, "the port groups are")
+            remedy = hint or "add the port group to the network"
+            yield f"the network has no port group '{group_name}'; {remedy}"
         if self._choose_bridge(member) is None:
             yield f"host '{member.host}' has no bridge in this topology; add a bridge for the host"
         for text in member.ip.split():

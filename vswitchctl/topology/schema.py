@@ -27,23 +27,33 @@ def json_schema() -> dict[str, Any]:
     definitions = schema["$defs"]
     _require_valid_names(schema)
     for model in nested_models(Topology):
+        # `Topology` itself is the root of the schema, and has no entry in the definitions.
         properties = definitions.get(model.__name__, schema)["properties"]
         for declared in declared_keys(model).values():
             _apply_declaration(properties, declared)
-    groups = definitions["Expect"]["properties"]["reachable"]
-    _replace(definitions["Expect"]["properties"], "reachable", one_or_many(groups["items"]))
-    rules = schema["properties"]["acls"]["additionalProperties"]
-    schema["properties"]["acls"]["additionalProperties"] = one_or_many(rules["items"])
-    for section in schema["properties"].values():
-        if section.get("type") in ("object", "array"):
-            # Allow null, because YAML reads an empty section (nothing after the colon) as null.
-            section["type"] = [section["type"], "null"]
-    schema["properties"]["links"]["anyOf"].append({"type": "null"})
+    _allow_single_items(schema)
+    _allow_empty_sections(schema)
     add_short_forms(schema, NAME)
     schema["patternProperties"] = {f"^{EXTENSION_PREFIX}": {}}
     for described in (schema, *definitions.values()):
         described["description"] = re.sub(r"\s+", " ", described["description"])
     return {"$schema": DIALECT, **schema, "title": "vswitchctl topology"}
+
+
+def _allow_single_items(schema: dict[str, Any]) -> None:
+    """Accept a single item instead of a list in `expect.reachable` and in each ACL."""
+    expect = schema["$defs"]["Expect"]["properties"]
+    _replace(expect, "reachable", one_or_many(expect["reachable"]["items"]))
+    acls = schema["properties"]["acls"]
+    acls["additionalProperties"] = one_or_many(acls["additionalProperties"]["items"])
+
+
+def _allow_empty_sections(schema: dict[str, Any]) -> None:
+    """Allow null, because YAML reads an empty section (nothing after the colon) as null."""
+    for section in schema["properties"].values():
+        if section.get("type") in ("object", "array"):
+            section["type"] = [section["type"], "null"]
+    schema["properties"]["links"]["anyOf"].append({"type": "null"})
 
 
 def json_schema_text() -> str:
@@ -83,11 +93,13 @@ def _require_valid_names(schema: Any) -> None:
     pydantic generates the keyword `patternProperties`, which ignores invalid names. This function replaces it
     with `propertyNames`.
     """
-    for value in schema.values() if isinstance(schema, dict) else schema:
+    children = schema.values() if isinstance(schema, dict) else schema
+    for value in children:
         if isinstance(value, dict | list):
             _require_valid_names(value)
     if isinstance(schema, dict) and isinstance(schema.get("patternProperties"), dict):
-        ((pattern, item),) = schema.pop("patternProperties").items()
+        value_schemas = schema.pop("patternProperties")
+        [(pattern, item)] = value_schemas.items()  # A mapping has exactly one pattern for its names.
         schema["propertyNames"] = {**schema.get("propertyNames", {}), "pattern": pattern}
         schema["additionalProperties"] = item
 

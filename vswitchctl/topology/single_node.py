@@ -29,13 +29,14 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
             ),
             "change the node in the topology file, and apply the file",
         )
-    standalone = existing.standalone if existing is not None else True
+    standalone = existing is None or existing.standalone or node.standalone
+    # `chosen` records the addresses of `ip: auto`. The document's `addresses` override that record.
     interfaces = dict(node.interfaces)
     for interface_name, interface in node.interfaces.items():
         if interface.chosen is not None:
             chosen = document.addresses.get(interface_name, interface.chosen)
             interfaces[interface_name] = interface.model_copy(update={"chosen": chosen})
-    node = node.model_copy(update={"standalone": standalone or node.standalone, "interfaces": interfaces})
+    node = node.model_copy(update={"standalone": standalone, "interfaces": interfaces})
     links = document.links if document.links is not None else tuple(_choose_links(topology, name, node))
     unrelated_link = next((link for link in links if not is_of(link, name)), None)
     if unrelated_link is not None:
@@ -44,10 +45,10 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument, sou
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
     expanded = _with_implied_vlans(topology, name, node, links)
-    complete = expanded.nodes[name]
-    return node_change_set(
-        topology, name, complete if isinstance(complete, EndpointNode) else node, expanded.links, source
-    )
+    node_with_vlans = expanded.nodes[name]
+    if not isinstance(node_with_vlans, EndpointNode):
+        node_with_vlans = node
+    return node_change_set(topology, name, node_with_vlans, expanded.links, source)
 
 
 def _with_implied_vlans(

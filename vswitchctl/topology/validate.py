@@ -74,8 +74,9 @@ def assemble(source: Source, standalone: StandaloneNodes | None = None) -> Docum
     found = tuple(issues(shape.topology, broken))
     if standalone is not None and any(issue.severity == "error" for issue in found):
         # Leave references to these nodes unchecked. They are checked when the file is merged with them.
-        elsewhere = {Section.NODES.id(name) for name in standalone(shape.topology)}
-        found = tuple(issues(shape.topology, broken | elsewhere)) if elsewhere else found
+        standalone_ids = {Section.NODES.id(name) for name in standalone(shape.topology)}
+        if standalone_ids:
+            found = tuple(issues(shape.topology, broken | standalone_ids))
     findings += locator.findings(found)
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
@@ -285,7 +286,9 @@ def _submitted_issues(topology: Topology) -> tuple[Issue, ...]:
         subject = Subject(with_chosen_addresses(topology))
     except NoAddressLeft:
         return tuple(issues(topology))
-    return *_submitted_layout_issues(subject.topology), *_run_checks(all_checks().policy, subject)
+    layout_issues = _submitted_layout_issues(subject.topology)
+    policy_issues = _run_checks(all_checks().policy, subject)
+    return (*layout_issues, *policy_issues)
 
 
 @derived(*LAYOUT)
@@ -302,6 +305,7 @@ def edit_errors(
     If the edit affects only ACLs and groups, only those are checked. An unchanged topology is checked whole.
     """
     found: Iterable[Issue]
+    # `former` yields the issues of `before` lazily, so its checks run only if `topology` has errors.
     former: Iterable[Issue] = ()
     if before is not None and topology is not before and shares_layout(topology, before):
         subject = policy_subject(topology, before)
@@ -338,11 +342,10 @@ def _split_new_from_stored(
         message = "" if only_removes else issue.message
         return path, message
 
-    stored = {identity(issue, before) for issue in former if issue.severity == "error"}
-    return (
-        tuple(issue for issue in errors if identity(issue, topology) not in stored),
-        tuple(issue for issue in errors if identity(issue, topology) in stored),
-    )
+    former_errors = {identity(issue, before) for issue in former if issue.severity == "error"}
+    new_errors = tuple(issue for issue in errors if identity(issue, topology) not in former_errors)
+    stored_errors = tuple(issue for issue in errors if identity(issue, topology) in former_errors)
+    return new_errors, stored_errors
 
 
 def new_value_errors(

@@ -61,8 +61,11 @@ class _PhysicalLan:
 class _SiteBuilder:
     """Merges the topologies that were imported from several hosts.
 
-    Networks are merged if they use the same VLAN tag on the same physical LAN. `on_lan` maps (host, old
-    network name) to the new network name.
+    Networks are merged if they use the same VLAN tag on the same physical LAN.
+
+    - `on_lan` maps (host, old network name) to the new network name.
+    - `nics` maps each MAC address to the node name of its VM.
+    - `bridge_networks` maps (Linux bridge, subnets) to the new network name.
     """
 
     plug: bool
@@ -105,18 +108,17 @@ class _SiteBuilder:
         return next(iter(with_same_interface or candidates), None)
 
     def _add_network(self, wanted: str, imported: Network, host: str) -> str:
-        name = (
-            choose_unused_name(wanted, ())
-            if wanted not in self.networks
-            else choose_unused_name(f"{wanted}-{host}", self.networks)
-        )
-        taken = []
+        if wanted in self.networks:
+            name = choose_unused_name(f"{wanted}-{host}", self.networks)
+        else:
+            name = choose_unused_name(wanted, taken=())  # This only shortens a name that is too long.
+        used_subnets = []
         for network in self.networks.values():
-            taken += [ip_network(text) for text in network.get("subnets", ())]
+            used_subnets += [ip_network(text) for text in network.get("subnets", ())]
         self.networks[name] = imported.model_dump(mode="json", exclude_defaults=True)
         # The subnets of one tenant must not overlap, but each host may have its own 192.168.122.0/24.
         subnets = list(map(ip_network, imported.subnets))
-        if any(new.version == old.version and new.overlaps(old) for new in subnets for old in taken):
+        if any(new.version == old.version and new.overlaps(old) for new in subnets for old in used_subnets):
             del self.networks[name]["subnets"]
         return name
 
@@ -192,7 +194,7 @@ class _SiteBuilder:
         node: Vm,
         part: Topology,
         bridges: Mapping[str, str],
-        local: dict[str, str],
+        local_networks: dict[str, str],
     ) -> None:
         existing_vm = next((self.nics[mac] for mac in node.interfaces if mac in self.nics), None)
         if existing_vm is not None:
@@ -201,37 +203,37 @@ class _SiteBuilder:
                 "same MAC address"
             )
             return
-        key = name if name not in self.nodes else choose_unused_name(f"{name}-{host}", self.nodes)
+        node_name = name if name not in self.nodes else choose_unused_name(f"{name}-{host}", self.nodes)
         interfaces: dict[str, Any] = {}
         for mac, interface in node.interfaces.items():
-            self.nics[mac] = key
+            self.nics[mac] = node_name
             network = self.on_lan.get((host, interface.network))
-            note = interface.description
             bridge = bridges.get(f"{name}:{mac}", "")
-            is_plugged = self.plug and (network is not None or bool(bridge))
+            can_be_plugged = network is not None or bool(bridge)
             if network is None:
-                if interface.network not in local:
+                if interface.network not in local_networks:
                     imported = part.networks[interface.network]
-                    local[interface.network] = self._add_network(
+                    local_networks[interface.network] = self._add_network(
                         f"{interface.network}-{host}", imported, host
                     )
-                network = local[interface.network]
-            if is_plugged:
-                self.links.append({"ends": [f"{key}:{mac}", _host_bridge_name(host)]})
-                bridge = note = ""
+                network = local_networks[interface.network]
+            description = interface.description
+            if self.plug and can_be_plugged:
+                self.links.append({"ends": [f"{node_name}:{mac}", _host_bridge_name(host)]})
+                description = ""
             elif self.plug:
                 self.notes.append(
-                    f"NIC {key}:{mac} is not moved, because it is neither in a Linux bridge nor in a VLAN of "
-                    "a physical LAN"
+                    f"NIC {node_name}:{mac} is not moved, because it is neither in a Linux bridge nor in a "
+                    "VLAN of a physical LAN"
                 )
-            if bridge:
-                note = f"this NIC is attached to bridge '{bridge}' on host {host}"
+            elif bridge:
+                description = f"this NIC is attached to bridge '{bridge}' on host {host}"
             interfaces[mac] = {
                 **interface.model_dump(mode="json", exclude_defaults=True),
                 "network": network,
-                "description": note,
+                "description": description,
             }
-        self.nodes[key] = {
+        self.nodes[node_name] = {
             **node.model_dump(mode="json", exclude_defaults=True),
             "kind": "vm",
             "host": host,

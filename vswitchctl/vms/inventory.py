@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.diagnostics.doctor.autostart import autostart_findings
@@ -94,10 +94,10 @@ class VmService:
         Raise NotFound or UserError for an invalid request, and Unreachable if libvirt does not reply.
         """
         with self._loop.paused():
-            checksums = self._loop.preview.system_datapath(self._loop.ovs.read())
+            uses_kernel_datapath = self._loop.preview.system_datapath(self._loop.ovs.read())
         mtu = self._nic_mtu(domain, request.mac)
         self.libvirt().attach(
-            domain, request.mac, request.model, config=request.config, checksums=checksums, mtu=mtu
+            domain, request.mac, request.model, config=request.config, checksums=uses_kernel_datapath, mtu=mtu
         )
 
     def _nic_mtu(self, domain: str, mac: str) -> int:
@@ -179,6 +179,14 @@ class _DeclaredInterface:
     interface: Interface
 
 
+class _RefusedNic(NamedTuple):
+    """A NIC that its network has refused. `owner` identifies the node of the NIC's VM."""
+
+    domain_uuid: str
+    owner: Owner
+    reason: str
+
+
 class _VmSnapshot:
     """A snapshot of this host's domains, network devices, Open vSwitch state and topologies."""
 
@@ -204,13 +212,7 @@ class _VmSnapshot:
         for name, stored in intent.items():
             for network in libvirt_names(stored.declared):
                 self._topologies[network_bridge(name, network)] = name
-        self._refused: list[tuple[str, Owner, str]] = []
-        """The VM's UUID, the node and the reason for each NIC that its network has refused."""
-        for name, stored in sorted(intent.items()):
-            for entity, refusal in stored.refused_nics.items():
-                refused_node = stored.topology.nodes.get(Section.NODES.name_of(entity))
-                if isinstance(refused_node, Vm):
-                    self._refused.append((refused_node.domain, Owner(name, entity), str(refusal)))
+        self._refused = _refused_nics(intent)
 
     def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
         """Return the topology interface that declares a VM's NIC, or None.
@@ -273,7 +275,7 @@ class _VmSnapshot:
         return self._with_refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
 
     def _with_refusal(self, view: NicView, domain: Domain) -> NicView:
-        """Add the reason to a NIC's status if the NIC was refused by its network, and return the status."""
+        """Return the view, marked as pending with the reason if the NIC's network has refused the NIC."""
         for uuid, owner, reason in self._refused:
             if uuid == domain.uuid and view.mac in reason:
                 fields = {"topology": owner.topology, "entity": owner.entity, "reason": reason}
@@ -285,9 +287,12 @@ class _VmSnapshot:
         if not device:
             return ""
         tap = self.netlink.owned.taps.get(device)
-        managed = self._bridge_by_port.get(device) or (tap and self._bridge_by_owner.get(tap.owner))
-        foreign = self.ovs.foreign_ports.get(device, "").partition(" ")[0]
-        return managed or foreign or self.netlink.taps.get(device, "")
+        managed_bridge = self._bridge_by_port.get(device)
+        if not managed_bridge and tap:
+            managed_bridge = self._bridge_by_owner.get(tap.owner)
+        # A foreign port is recorded as 'BRIDGE' or 'BRIDGE VLAN'.
+        foreign_bridge, _, _ = self.ovs.foreign_ports.get(device, "").partition(" ")
+        return managed_bridge or foreign_bridge or self.netlink.taps.get(device, "")
 
     def networks(self) -> Iterator[LibvirtNetworkView]:
         """Yield all libvirt networks, and the Linux bridges that neither libvirt nor vswitchctl manages."""
@@ -322,6 +327,16 @@ def _declared_interfaces(intent: Intent) -> dict[VifKey, _DeclaredInterface]:
                     end = f"{node_name}:{mac}"
                     declared[VifKey(node.domain, mac)] = _DeclaredInterface(name, end, interface)
     return declared
+
+
+def _refused_nics(intent: Intent) -> list[_RefusedNic]:
+    refused = []
+    for name, stored in sorted(intent.items()):
+        for entity, refusal in stored.refused_nics.items():
+            node = stored.topology.nodes.get(Section.NODES.name_of(entity))
+            if isinstance(node, Vm):
+                refused.append(_RefusedNic(node.domain, Owner(name, entity), str(refusal)))
+    return refused
 
 
 def _uses_libvirt(stored: Stored) -> bool:

@@ -28,6 +28,7 @@ def graph_type() -> type[nx.Graph]:
 
 
 def find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
+    """Return the nodes of `among` that `graph` marks as Linux bridges."""
     return {name for name in among if graph.nodes[name]["linux"]}
 
 
@@ -93,11 +94,12 @@ def unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph
     physical LAN in the spanning tree.
     """
     linux = find_linux_bridges(graph, graph)
-    part = split_forest_at_lans(forest)
+    part_of = split_forest_at_lans(forest)
     paths = graph_type()()
     paths.add_nodes_from(graph)
     for a, b, cost in graph.edges(data="cost"):
-        is_shortcut = a in part and part[a] == part.get(b) and a not in linux and b not in linux
+        is_in_one_part = a in part_of and part_of[a] == part_of.get(b)
+        is_shortcut = is_in_one_part and a not in linux and b not in linux
         if is_shortcut or tree.has_edge(a, b):
             paths.add_edge(a, b, cost=cost)
     return paths

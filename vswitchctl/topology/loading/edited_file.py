@@ -88,15 +88,15 @@ def read_again(
         if edited is not None:
             return edited
     # `load_yaml` asks for the standalone nodes only if the file has errors when it is taken alone.
-    is_complete = True
+    stands_alone = True
 
     def find_standalone(topology: Topology) -> Iterable[str]:
-        nonlocal is_complete
-        is_complete = False
+        nonlocal stands_alone
+        stands_alone = False
         return standalone(topology)
 
     document = load_yaml(text, name, find_standalone)
-    if document.topology is not None and is_complete and not document.findings:
+    if document.topology is not None and stands_alone and not document.findings:
         # Record that this layout is valid, so that later checks can skip its unchanged parts.
         check_changed_layout.accept(with_chosen_addresses(document.topology))
     return document
@@ -115,13 +115,13 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
     span = _find_enclosing_entries(old_text, start, len(old_text) - suffix_length)
     if span is None or topology is None:
         return None
-    section, head, end = span
-    new_end = len(text) - (len(old_text) - end)
+    section, span_start, old_end = span
+    new_end = old_end + len(text) - len(old_text)
     joins_next_line = new_end < len(text) and text[new_end - 1] != "\n"
     if joins_next_line:
         return None
-    old_entries = _parse_entries(old_text[head:end], section, last.name)
-    new_entries = _parse_entries(text[head:new_end], section, last.name)
+    old_entries = _parse_entries(old_text[span_start:old_end], section, last.name)
+    new_entries = _parse_entries(text[span_start:new_end], section, last.name)
     loaded_entries: dict[str, Any] = getattr(topology, section)
     if old_entries is None or new_entries is None or not _has_entries(loaded_entries, old_entries):
         return None
@@ -131,14 +131,14 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
     has_duplicate_name = len(entries) != expected_count
     if has_duplicate_name or validate_submitted(changed):
         return None
-    # The parsed fragment has one extra line at its top, which names the section.
-    line_offset = old_text.count("\n", 0, head) - 1
-    last_edited_line = line_offset + 1 + old_text.count("\n", head, end)
+    lines_before_span = old_text.count("\n", 0, span_start)
+    last_edited_line = lines_before_span + old_text.count("\n", span_start, old_end)
     added_lines = text.count("\n") - old_text.count("\n")
     sources = _shift_sources(last.document.sources, old_entries.places, last_edited_line, added_lines)
-    sources |= {
-        name: str(Place(place.file, place.line + line_offset)) for name, place in new_entries.places.items()
-    }
+    # The parsed fragment has one extra line at its top, which names the section.
+    line_offset = lines_before_span - 1
+    for entity, place in new_entries.places.items():
+        sources[entity] = str(Place(place.file, place.line + line_offset))
     return Document(changed, sources)
 
 
@@ -152,9 +152,12 @@ def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
 
     Return None if the edit is not entirely inside the section `acls` or the section `groups`.
     """
-    # Find the nearest policy section that begins before the edit. `head` is 0 if there is none.
-    head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
-    header = _SECTION_HEADER.match(text, head) if head else None
+    # Find the nearest policy section that begins before the edit.
+    newline_before = {name: text.rfind(f"\n{name}:", 0, start) for name in POLICY_SECTIONS}
+    section = max(newline_before, key=lambda name: newline_before[name])
+    if newline_before[section] == -1:
+        return None
+    header = _SECTION_HEADER.match(text, newline_before[section] + 1)
     if header is None or header.end() > start:
         return None
     key_pattern = re.compile(rf"^{header['indent']}[^\s#-]", re.MULTILINE)
@@ -194,40 +197,37 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 
 
 def _replace_entries(
-    known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
+    loaded: Mapping[str, Any], old: Mapping[str, Any], new: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return a copy of `known` in which the ACLs or ACL groups in `now` replace those in `before`.
+    """Return a copy of `loaded` in which the ACLs or groups in `new` take the position of those in `old`.
 
-    If an entry's value has not changed, the old object is reused.
+    If an entry's value has not changed, the loaded object is reused.
     """
     entries: dict[str, Any] = {}
-    first = next(iter(before), None)
-    for name, value in known.items():
-        if name == first:
-            entries |= {
-                new_name: known[new_name] if known.get(new_name) == new_value else new_value
-                for new_name, new_value in now.items()
-            }
-        if name not in before:
+    first_replaced = next(iter(old), None)
+    for name, value in loaded.items():
+        if name == first_replaced:
+            for new_name, new_value in new.items():
+                is_unchanged = loaded.get(new_name) == new_value
+                entries[new_name] = loaded[new_name] if is_unchanged else new_value
+        if name not in old:
             entries[name] = value
     return entries
 
 
 def _shift_sources(
-    sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lines: int
+    sources: Mapping[str, str], edited: Mapping[str, Place], last_edited_line: int, added_lines: int
 ) -> dict[str, str]:
     """Return the 'file:line' locations in `sources`, corrected for inserted or deleted lines.
 
-    - `gone` contains the edited ACLs or groups, whose old locations are dropped.
-    - `last` is the last edited line.
-    - `lines` is the number of inserted lines, and is negative after a deletion.
+    The locations of the `edited` ACLs or groups are dropped. `added_lines` is negative after a deletion.
     """
-    updated = {name: location for name, location in sources.items() if name not in gone}
-    if lines:
-        for name, text in updated.items():
-            place = place_of_source(text)
-            if place.line > last:
-                updated[name] = str(Place(place.file, place.line + lines))
+    updated = {entity: location for entity, location in sources.items() if entity not in edited}
+    if added_lines:
+        for entity, location in updated.items():
+            place = place_of_source(location)
+            if place.line > last_edited_line:
+                updated[entity] = str(Place(place.file, place.line + added_lines))
     return updated
 
 

@@ -6,9 +6,7 @@ The models cannot tell an empty value from a missing key, so this check reads th
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import reduce
 from itertools import islice
-from operator import getitem
 from typing import Any, Final
 
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, NUMBERED, PORT_PROTOCOLS, Rule
@@ -40,7 +38,7 @@ def request_warnings(data: Any) -> tuple[Finding, ...]:
     warnings = []
     for issue in islice(_document_issues(data), MAX_FINDINGS):
         is_peer = issue.path[-1] in ("from", "to")
-        is_any = is_peer and reduce(getitem, issue.path, data) == {}
+        is_any = is_peer and _value_at(data, issue.path) == {}
         if not is_any:
             warnings.append(_as_finding(issue, Place("request")))
     return tuple(warnings)
@@ -105,7 +103,7 @@ def _rule_issues(path: Path, rule: Entry) -> Iterator[Issue]:
 def _assertion_issues(path: Path, assertion: Entry) -> Iterator[Issue]:
     yield from _service_issues(path, assertion, "assertion")
     for end in ("from", "to"):
-        # An export writes 'any' as {}, so only a selector whose keys are empty is suspect.
+        # An export writes 'any' as {}, so only a selector that has keys, all without values, is suspect.
         if assertion.get(end) and _is_written_empty(assertion, end):
             yield _peer_issue((*path, end), "assertion")
     for exception_path, exception in _list_entries((*path, "except"), assertion.get("except")):
@@ -127,6 +125,7 @@ def _service_issues(path: Path, entry: Entry, noun: str) -> Iterator[Issue]:
             f"name a protocol, or write 'any' if you mean all of them. {_IF_NOTHING} the {noun}",
         )
     protocol = _keyword(entry.get("protocol")) or "any"
+    # NUMBERED contains the IANA numbers of the protocols that have ports.
     if _is_written_empty(entry, "ports") and protocol in ("any", *PORT_PROTOCOLS, *map(str, NUMBERED)):
         yield Issue(
             (*path, "ports"),
@@ -168,6 +167,12 @@ def _is_written_empty(entry: Entry, key: str) -> bool:
 def _keyword(value: Any) -> str:
     """Return a direction or a protocol in lower case, or '' if the value is neither."""
     return str(whole(value)).strip().lower() if isinstance(value, str | int | float) else ""
+
+
+def _value_at(data: Any, path: Path) -> Any:
+    for step in path:
+        data = data[step]
+    return data
 
 
 def _as_mapping(value: Any) -> Entry:

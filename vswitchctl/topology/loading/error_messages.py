@@ -79,8 +79,10 @@ def _explain_not_string(details: ErrorDetails) -> ErrorExplanation:
     if isinstance(value, int | float):
         remedy = f'put the value in quotes: "{value}"'
     elif isinstance(value, Mapping) and len(value) == 1 and "ends" in details["loc"]:
-        key, inner = (shown(part, quoted=False) for part in next(iter(value.items())))
-        remedy = f'to name an interface, write "{key}:{inner}" without a space after the colon'
+        # YAML has read 'web1: eth0' as a mapping with one entry.
+        node, interface = next(iter(value.items()))
+        end = f"{shown(node, quoted=False)}:{shown(interface, quoted=False)}"
+        remedy = f'to name an interface, write "{end}" without a space after the colon'
     return f"expected a string, but found {kind_of(value)}", remedy, ()
 
 
@@ -241,6 +243,7 @@ NAT_REMEDY: Final = (
 
 
 def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
+    """Explain the ValueError of a validator, whose text is 'PROBLEM; REMEDY' or 'PROBLEM, e.g. EXAMPLE'."""
     value = details["input"]
     error_text = str(details.get("ctx", {}).get("error", details["msg"]))
     problem, _, remedy = error_text.partition("; ")
@@ -249,14 +252,21 @@ def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
     if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in error_text:
         return f"{shown(value)}: {problem}", NAT_REMEDY, ()
     if not remedy:
-        problem, _, example = error_text.partition(", e.g. ")
-        remedy = f"write a value such as {example.split(': ')[0]}" if example else ""
-        problem = problem.split(": ")[0]
-        corrected = _suggest_address(value, details["loc"])
-        if corrected and problem.startswith(("not a subnet", "not an address or subnet")):
-            problem = "the subnet address has host bits set"
-        remedy = corrected or remedy
+        problem, remedy = _explain_by_example(error_text, value, details["loc"])
     return f"{shown(value)}: {problem}", remedy, ()
+
+
+def _explain_by_example(error_text: str, value: Any, loc: Path) -> tuple[str, str]:
+    """Return (problem, remedy) for a text 'PROBLEM, e.g. EXAMPLE'. Details after a colon are dropped."""
+    description, _, example = error_text.partition(", e.g. ")
+    problem = description.split(": ")[0]
+    correction = _suggest_address(value, loc)
+    if not correction:
+        remedy = f"write a value such as {example.split(': ')[0]}" if example else ""
+        return problem, remedy
+    if problem.startswith(("not a subnet", "not an address or subnet")):
+        return "the subnet address has host bits set", correction
+    return problem, correction
 
 
 def _suggest_address(value: Any, loc: tuple[str | int, ...]) -> str:

@@ -21,7 +21,7 @@ MAX_BYTES = 16 * 2**20
 """A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
 
 IP_OBJECTS = (IPv4Address, IPv6Address, IPv4Network, IPv6Network)
-"""The classes of `ipaddress`, which stand for their text. Its interfaces are subclasses of the addresses."""
+"""The `ipaddress` classes that `mark` converts to text. The interface classes are covered as subclasses."""
 
 MAX_NODES = 1_000_000
 """The maximum number of data items in a topology file after YAML aliases are expanded.

@@ -77,7 +77,7 @@ def check_shape(data: Any, place: Place) -> Shape:
         message = f"a topology must be a mapping of keys to values, but the document contains {kind_of(data)}"
         remedy = "start the document with 'name: my-network'"
         return Shape(None, [Finding("error", place.file, place.line or 1, "", message, remedy)])
-    data = _without_nulls(data)
+    data = _normalize_sections(data)
     findings = _find_misplaced_booleans(data, place)
     remaining_data = data
     broken = set[str]()
@@ -103,7 +103,7 @@ def _length(value: Any) -> int:
     return len(value) if isinstance(value, list) else 0
 
 
-def _without_nulls(data: MarkedDict) -> MarkedDict:
+def _normalize_sections(data: MarkedDict) -> MarkedDict:
     """Return a copy of the document with its top-level sections normalized for validation.
 
     Empty sections and custom 'x-' sections are removed. A single link under `links` is wrapped in a list.
@@ -160,23 +160,26 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
     To learn the expected types, the function turns the booleans into strings and reads pydantic's errors.
     Keys that expect a string only need quotes, and get no suggestion here.
     """
-    containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
-        for container, key, value in containers:
-            container[key] = str(value).lower()
+        for path, value in booleans.items():
+            _set_value_at(data, path, str(value).lower())
+        return _collect_hints(data)
+    finally:
+        for path, value in booleans.items():
+            _set_value_at(data, path, value)
+
+
+def _collect_hints(data: MarkedDict) -> dict[Path, str]:
+    """Validate the data, and return a hint for each invalid key."""
+    hints: dict[Path, str] = {}
+    try:
         Topology.model_validate(data)
     except ValidationError as error:
-        details = error.errors(include_url=False)
-        hints: dict[Path, str] = {}
-        for detail in details:
+        for detail in error.errors(include_url=False):
             path = _document_path(detail, data)
-            message, remedy, inner = explain_validation_error(detail)
-            hints[(*path, *inner)] = _hint_without_boolean(message, remedy)
-        return hints
-    finally:
-        for container, key, value in containers:
-            container[key] = value
-    return {}
+            message, remedy, extra_path = explain_validation_error(detail)
+            hints[(*path, *extra_path)] = _hint_without_boolean(message, remedy)
+    return hints
 
 
 def _hint_without_boolean(message: str, remedy: str) -> str:
@@ -187,13 +190,14 @@ def _hint_without_boolean(message: str, remedy: str) -> str:
     """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
         return remedy
+    # Remove the parts that describe the substituted string, which the user did not write.
     return re.sub(r"^'(true|false)': |, but found a string$", "", message)
 
 
-def _value_at(data: Any, path: Path) -> Any:
-    for step in path:
+def _set_value_at(data: Any, path: Path, value: object) -> None:
+    for step in path[:-1]:
         data = data[step]
-    return data
+    data[path[-1]] = value
 
 
 def _is_unknown(path: Path, data: MarkedDict) -> bool:
@@ -203,7 +207,9 @@ def _is_unknown(path: Path, data: MarkedDict) -> bool:
     """
     match path:
         case ("nodes", str(name), *inside, _) if isinstance(data["nodes"].get(name), MarkedDict):
-            valid_keys = keys_at(("nodes", name, str(data["nodes"][name].get("kind")), *inside))
+            # The keys of a node depend on its kind, which `keys_at` expects after the node's name.
+            kind = str(data["nodes"][name].get("kind"))
+            valid_keys = keys_at(("nodes", name, kind, *inside))
         case _:
             valid_keys = keys_at(path[:-1])
     return valid_keys is not None and path[-1] not in valid_keys
@@ -242,13 +248,15 @@ def _convert_error(details: ErrorDetails, data: MarkedDict, place: Place) -> lis
     path = _document_path(details, data)
     if isinstance(details["input"], bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
         return []  # `_find_misplaced_booleans` reports this value.
-    message, remedy, inner = explain_validation_error(details)
+    message, remedy, extra_path = explain_validation_error(details)
     if details["type"] == "missing" and details["loc"][-1] == "tenant":
         remedy = _tenant_remedy(data.get("tenants"))
-    position = place_of(data, (*path, *inner), place)
-    findings = [Finding("error", position.file, position.line, path_text((*path, *inner)), message, remedy)]
-    if details["type"] == "union_tag_not_found" and inner:
-        findings += _validate_rest_of_node(details, inner[0], data, place)
+    full_path = (*path, *extra_path)
+    position = place_of(data, full_path, place)
+    findings = [Finding("error", position.file, position.line, path_text(full_path), message, remedy)]
+    if details["type"] == "union_tag_not_found" and extra_path:
+        misspelt_kind_key = extra_path[0]
+        findings += _validate_rest_of_node(details, misspelt_kind_key, data, place)
     return findings
 
 
@@ -271,8 +279,9 @@ def _validate_rest_of_node(
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []
+    other_keys = _remove_paths(details["input"], {(misspelt,)})
     try:
-        NODE_KINDS[kind].model_validate({**_remove_paths(details["input"], {(misspelt,)}), "kind": kind})
+        NODE_KINDS[kind].model_validate({**other_keys, "kind": kind})
     except ValidationError as error:
         findings = []
         for detail in error.errors(include_url=False):
@@ -326,21 +335,22 @@ def _remove_paths(data: Any, gone: set[Path]) -> Any:
 
     Only the containers that change are copied.
     """
-    # Group the paths by their first step. An empty remainder means that the whole child is removed.
+    removed_children = {path[0] for path in gone if len(path) == 1}
+    # Group the paths by their first step.
     subpaths: dict[str | int, set[Path]] = {}
     for path in gone:
         subpaths.setdefault(path[0], set()).add(path[1:])
     if isinstance(data, MarkedDict):
         mapping = MarkedDict(data.place)
         for key, value in data.items():
-            if () not in subpaths.get(key, ()):
+            if key not in removed_children:
                 pruned_value = _remove_paths(value, subpaths[key]) if key in subpaths else value
                 mapping.put(key, pruned_value, data.places[key])
         return mapping
     if isinstance(data, MarkedList):
         items = MarkedList(data.place)
         for number, value in enumerate(data):
-            if () not in subpaths.get(number, ()):
+            if number not in removed_children:
                 pruned_value = _remove_paths(value, subpaths[number]) if number in subpaths else value
                 items.put(pruned_value, data.places[number])
         return items

@@ -45,28 +45,36 @@ def load_node(
         )
     if data is None or source.findings:
         raise InvalidTopology(sort_findings(source.findings))
-    topology_data = MarkedDict(source.place)
-    nodes = MarkedDict(source.place)
     place = data.place if isinstance(data, MarkedDict) else source.place
-    nodes.put(name, data, place)
-    topology_data.put("name", "node", source.place)
-    topology_data.put("nodes", nodes, source.place)
-    if links is not None:
-        topology_data.put("links", links, source.place)
+    topology_data = _wrap_in_topology(name, data, links, node_place=place, file_place=source.place)
     if isinstance(data, MarkedDict) and data.get("kind") in ENDPOINT_KINDS and "tenant" not in data:
         topology_data.put("tenants", _tenants(source.data, stored_tenants), source.place)
     expansion = expand(topology_data, partial=True)
     shape = check_shape(expansion.data, source.place)
-    shape.findings += [finding for finding in expansion.findings if finding.severity == "error"]
-    node = shape.topology.nodes.get(name) if shape.topology is not None else None
-    if node is not None and not isinstance(node, EndpointNode) and not shape.findings:
-        shape.findings.append(_needs_full_apply_error(name, node.kind, place))
-    if shape.topology is None or not isinstance(node, EndpointNode) or shape.findings:
-        raise InvalidTopology(sort_findings(shape.findings))
+    findings = shape.findings + [finding for finding in expansion.findings if finding.severity == "error"]
+    if findings or shape.topology is None or name not in shape.topology.nodes:
+        raise InvalidTopology(sort_findings(findings))
+    node = shape.topology.nodes[name]
+    if not isinstance(node, EndpointNode):
+        raise InvalidTopology(sort_findings([_needs_full_apply_error(name, node.kind, place)]))
     node_links = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
     # None keeps the stored links of the node, whereas an empty tuple removes them.
     declares_links = bool(node_links) or links is not None
     return NodeDocument(node=node, links=node_links if declares_links else None), str(place)
+
+
+def _wrap_in_topology(
+    name: str, node: Any, links: Any, *, node_place: Place, file_place: Place
+) -> MarkedDict:
+    """Wrap one node and its links in a minimal topology, so that the model can validate them."""
+    nodes = MarkedDict(file_place)
+    nodes.put(name, node, node_place)
+    topology_data = MarkedDict(file_place)
+    topology_data.put("name", "node", file_place)
+    topology_data.put("nodes", nodes, file_place)
+    if links is not None:
+        topology_data.put("links", links, file_place)
+    return topology_data
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
@@ -83,7 +91,8 @@ def _extract_node_and_links(data: Any, name: str) -> tuple[Any, Any]:
     links = data.get("links")
     if "nodes" in data:
         nodes = data["nodes"]
-        return nodes.get(name) if isinstance(nodes, MarkedDict) else None, links
+        node_data = nodes.get(name) if isinstance(nodes, MarkedDict) else None
+        return node_data, links
     if "node" in data:
         return data["node"], links
     node = MarkedDict(data.place)

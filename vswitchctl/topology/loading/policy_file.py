@@ -54,7 +54,8 @@ def load_entry(
     warn(empty_selection_warnings(topology_data, source.place))
     place = data.place if isinstance(data, MarkedDict | MarkedList) else source.place
     lines = tuple(rule_place.line for rule_place in data.places) if isinstance(data, MarkedList) else ()
-    return PolicyChange(section, name, getattr(shape.topology, section)[name], str(place), lines)
+    entry = getattr(shape.topology, section)[name]
+    return PolicyChange(section, name, value=entry, source=str(place), lines=lines)
 
 
 def read_source(path: FilePath) -> Source:

@@ -25,7 +25,7 @@ class SourceLocator:
     def __init__(self, expansion: Expansion, shape: Shape, file: Place) -> None:
         self._expansion = expansion
         self._file = file
-        self._links = shape.links
+        self._link_indexes = shape.links
         """The index that each link of the topology has in the expanded document."""
         self._topology = shape.topology
         nodes = expansion.data.get("nodes") or {}
@@ -49,9 +49,11 @@ class SourceLocator:
             # Such a path has the form ('nodes', NAME, 'hosts', ...).
             comes_from_hosts_list = path != long_form and path[2:3] == ("hosts",)
             if comes_from_hosts_list:
-                if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
-                    # Point to the LAN node, because its generated uplink is not in the user's file.
-                    path = (*path[:2], *issue.path[2:])
+                section, name, *keys = issue.path
+                if section == "nodes" and name in self._uplinks:
+                    # Point to the same keys of the LAN node, because its generated uplink is not in the file.
+                    lan_path = path[:2]
+                    path = (*lan_path, *keys)
                     position = place_of(self._expansion.data, path, self._file)
                 if (path, issue.severity, issue.remedy) in reported:
                     continue
@@ -84,12 +86,12 @@ class SourceLocator:
         match path:
             case ("links", int(index), *keys):
                 # The generated VLAN links follow the links of the file.
-                if index >= len(self._links) and self._topology is not None:
+                if index >= len(self._link_indexes) and self._topology is not None:
                     return _vlan_interface(self._topology.links[index])
-                return ("links", self._links[index], *keys)
+                return ("links", self._link_indexes[index], *keys)
             case ("nodes", str(name), *_) if name in self._uplinks:
                 link_index = self._uplinks[name]
-                return ("links", self._links[link_index])
+                return ("links", self._link_indexes[link_index])
         return path
 
 

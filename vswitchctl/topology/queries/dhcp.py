@@ -100,6 +100,7 @@ def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]
 
 
 DhcpKey = tuple[tuple[str, ...], str, ClientDhcp]
+"""One `dhcp` key of a topology, as (key path, network name, settings)."""
 
 
 def dhcp_settings(topology: Topology) -> Iterator[DhcpKey]:
@@ -225,7 +226,7 @@ def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int
     next_hops = (route.via for router in routers for route in router.routes)
     texts = {network.dhcp.gateway if network.dhcp else None, *network.gateway, *next_hops}
     taken = {int(IPv4Address(text)) for text in texts if text and ":" not in text}
-    return taken.union(number for _, number in outer_addresses(topology, name))
+    return taken.union(number for _version, number in outer_addresses(topology, name))
 
 
 def _find_highest_free_address(subnet: IPv4Network, taken: Collection[int]) -> AnyAddress | None:

@@ -103,8 +103,11 @@ def find_nat_target(
         first, last = forward.ports
         matches = forward.protocol == protocol and first <= port <= last
         if matches and forward_address(router, forward) == number:
-            targets = list(filter(None, (target(topology, router, text) for text in forward.to)))
-            return choose(targets) if len(targets) > 1 else next(iter(targets), None)
+            resolved = (target(topology, router, text) for text in forward.to)
+            targets = [nat_target for nat_target in resolved if nat_target is not None]
+            if not targets:
+                return None
+            return choose(targets) if len(targets) > 1 else targets[0]
     return None
 
 
@@ -160,8 +163,9 @@ def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
     If so, NAT takes place on the bridge of that VM or namespace.
     """
     next_hops = {route.via for route in routes_to_outside(topology, router, 4)}
-    for _, interface, node in index_nodes(topology).members.get(router.outside or "", ()):
-        if not next_hops.isdisjoint(map(strip_prefix_length, node.interfaces[interface].ip)):
+    outside_endpoints = index_nodes(topology).members.get(router.outside or "", ())
+    for _node_name, interface_name, node in outside_endpoints:
+        if any(strip_prefix_length(text) in next_hops for text in node.interfaces[interface_name].ip):
             return True
     return False
 

@@ -101,6 +101,7 @@ class ZoneClaims(NamedTuple):
 
 @derived(*GRAPH, stored=("zones", "home"))
 def zone_claims(stored: Stored, host: str) -> ZoneClaims:
+    """Return the claims that matter on a host, omitting objects that are elsewhere and cannot move."""
     present: dict[int, tuple[Holder, ...]] = {}
     absent: dict[int, tuple[Holder, ...]] = {}
     if stored.zones and stored.concerns(host):
@@ -110,8 +111,10 @@ def zone_claims(stored: Stored, host: str) -> ZoneClaims:
         # The user of a zone is an interface or a NAT router. A router is present wherever its topology is.
         for user, zone in stored.zones.items():
             if user in filtered:
-                holder, node, can_arrive, _ = filtered[user]
-                is_present = node in local_nodes
+                interface = filtered[user]
+                holder = interface.holder
+                can_arrive = interface.may_move
+                is_present = interface.node in local_nodes
             else:
                 holder = holder_of(topology, zone_entity(user))
                 node = split_end(user).node

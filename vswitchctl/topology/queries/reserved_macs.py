@@ -71,7 +71,7 @@ class ReservedMacs:
                 (next_hop_network(self._topology, router, route), NextHop(name, route.via, route.mac))
                 for route in router.routes
             )
-            for network, hop in dict.fromkeys(located):
+            for network, hop in dict.fromkeys(located):  # Several routes can share a next hop.
                 if network is not None:
                     hops[network].append(hop)
         return dict(hops)

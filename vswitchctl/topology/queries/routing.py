@@ -90,7 +90,7 @@ def _index_gateways(
 ) -> tuple[Mapping[AnyNetwork, AnyAddress], SubnetIndex]:
     """Return a mapping from subnets to their gateways, and an index to find those subnets by address."""
     index = index_subnets(subnets)
-    by_position = {}
+    by_position = {}  # The keys are positions in `index.subnets`.
     for gateway in map(ip_address, gateways):
         for position in index.positions(gateway.version, int(gateway), int(gateway)):
             by_position[position] = gateway
@@ -180,7 +180,7 @@ def routed_ipv6_prefixes(topology: Topology, router: Router) -> list[IPv6Network
     networks = (topology.networks[name] for name in router.networks if name in topology.networks)
     prefixes = [subnet for network in networks for subnet in routed_subnets(network)]
     prefixes += (ip_network(route.to) for route in router.routes if route not in outward)
-    return sorted({prefix for prefix in prefixes if isinstance(prefix, IPv6Network) and prefix.prefixlen})
+    return sorted({prefix for prefix in prefixes if isinstance(prefix, IPv6Network) and prefix.prefixlen > 0})
 
 
 def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
@@ -233,21 +233,21 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
     Each IP version gets one route, through the first interface that has a gateway. An explicit default route
     replaces the automatic route. The setting `default_route: false` disables automatic routes.
     """
-    routed_versions = {
+    versions_with_default = {
         ip_network(route.to).version for route in node.routes if ip_network(route.to).prefixlen == 0
     }
-    routed = router_of(topology)
+    routed_networks = router_of(topology)
     if not node.default_route:
         return
     for name, interface in node.interfaces.items():
-        if interface.network not in routed:
+        if interface.network not in routed_networks:
             continue
         network = topology.networks[interface.network]
         for subnet, gateway, addresses in _addresses_by_gateway(network, interface):
             is_on_link = any(gateway in address.network for address in addresses)
             is_usable = is_on_link or _has_only_host_prefixes(subnet, addresses)
-            if is_usable and gateway.version not in routed_versions:
-                routed_versions.add(gateway.version)
+            if is_usable and gateway.version not in versions_with_default:
+                versions_with_default.add(gateway.version)
                 yield name, "0.0.0.0/0" if gateway.version == 4 else "::/0", str(gateway)
 
 

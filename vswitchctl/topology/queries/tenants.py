@@ -70,8 +70,8 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     ends = {}
     for name, node in nodes.items():
         if isinstance(node, EndpointNode):
-            for interface, spec in node.interfaces.items():
-                ends[f"{name}:{interface}"] = spec
+            for interface_name, interface in node.interfaces.items():
+                ends[f"{name}:{interface_name}"] = interface
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
     own_ends = ends.keys() | linux_bridges
     links = tuple(link for link in topology.links if not own_ends.isdisjoint(link.ends))

@@ -109,10 +109,10 @@ def list_ip_classes(rules: Sequence[Rule], versions: Sequence[int]) -> list[Traf
         if protocol_rules or number == TCP:
             for name, port, ranges in _port_classes(protocol_name, protocol_rules):
                 traffic += [Traffic(name, version, number, port, ranges) for version in versions]
-    numbers = {_protocol_number(rule) for rule in rules if type(_protocol_number(rule)) is int}
-    other_protocols = numbers - set(PROTOCOL_NUMBERS.values())
-    for protocol in sorted(other_protocols, key=int):
-        traffic += [Traffic(f"ip {protocol}", version, int(protocol)) for version in versions]
+    protocols = map(_protocol_number, rules)
+    numbers = {protocol for protocol in protocols if type(protocol) is int}
+    for protocol in sorted(numbers - set(PROTOCOL_NUMBERS.values())):
+        traffic += [Traffic(f"ip {protocol}", version, protocol) for version in versions]
     return traffic
 
 
@@ -123,13 +123,15 @@ def with_other_ways(direct: Sequence[Traffic], *topologies: Topology) -> tuple[T
     """
     interfaces = [interface for topology in topologies for interface in topology.endpoints().values()]
     routers = [router for topology in topologies for router in topology.routers.values()]
+    # Keep one IP class of each name. Its IP version does not matter, because `_in_version` replaces it.
     by_name = {kind.name: kind for kind in direct if kind.version}
     kinds = list(direct)
     if any(interface.enforced_acls for interface in interfaces):
         # Interfaces without a declared address have a link-local address too.
-        link_local = by_name or {
-            kind.name: kind for kind in list_ip_classes(list(_rules_in_use(topologies)), [6])
-        }
+        link_local = by_name
+        if not link_local:
+            ipv6_classes = list_ip_classes(list(_rules_in_use(topologies)), versions=[6])
+            link_local = {kind.name: kind for kind in ipv6_classes}
         kinds += (_in_version(kind, 6, Way.LINK_LOCAL) for kind in link_local.values())
         if any(map(has_other_addresses, interfaces)):
             kinds += (replace(kind, way=Way.OTHER_ADDRESS) for kind in direct if kind.version)
@@ -179,6 +181,7 @@ def _rules_in_use(topologies: Iterable[Topology]) -> Iterator[Rule]:
 
 
 def _protocol_number(rule: Rule) -> int | str:
+    """Return the number of a rule's protocol. A keyword without a number, such as 'any', is unchanged."""
     return PROTOCOL_NUMBERS.get(str(rule.protocol), rule.protocol)
 
 
@@ -234,7 +237,10 @@ def _choose_sample_port(parts: Collection[Span]) -> int:
 
     Port 0 accepts no connections, so it is returned only if the ranges contain no other port.
     """
-    return next((max(first, 1) for first, last in parts if last > 0), 0)
+    for first, last in parts:
+        if last > 0:
+            return max(first, 1)
+    return 0
 
 
 MAX_SHOWN_SPANS = 3

@@ -38,10 +38,10 @@ def find_virtual_ip_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork,
     """Map each network to the sorted ranges of virtual IPs that lie in its routed subnets."""
     routers = router_of(topology)
     ranges_by_network: dict[str, set[AnyNetwork]] = defaultdict(set)
-    subnets = cache(lambda name: routed_subnets(topology.networks[name]))
+    subnets_of = cache(lambda name: routed_subnets(topology.networks[name]))
     for name, addresses in allowed_addresses(topology):
         if name in routers and name in topology.networks:
-            ranges_by_network[name].update(intersect_with_subnets(addresses, subnets(name)))
+            ranges_by_network[name].update(intersect_with_subnets(addresses, subnets_of(name)))
     return {
         network: tuple(sorted(ranges, key=_prefix_order))
         for network, ranges in ranges_by_network.items()

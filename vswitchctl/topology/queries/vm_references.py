@@ -20,7 +20,9 @@ from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.state.joined_nics import JoinedNic, effective
 from vswitchctl.model.topology import Interface, Topology, Vm
 
-_NAME: Final = r"(?P<network>[^/]*)/(?P<domain>.*?)(?::(?P<mac>(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}))?"
+# The patterns match NETWORK/DOMAIN[:MAC], and the same followed by an optional :PORT.
+_MAC: Final = r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}"
+_NAME: Final = rf"(?P<network>[^/]*)/(?P<domain>.*?)(?::(?P<mac>{_MAC}))?"
 _REFERENCE: Final = re.compile(_NAME, re.DOTALL)
 _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}}))?", re.DOTALL)
 
@@ -99,6 +101,7 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
 
     Skip references that match only a VM from the topology file.
     """
+    # The inner dicts serve as ordered sets of the entities that refer to each (network, VM name).
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
         name = parse_reference(text)
@@ -108,11 +111,12 @@ def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmR
     references = []
     for (network, domain_name), entities in users.items():
         text = f"{network}/{domain_name}"
-        domains = dict[str, JoinedNic]()
+        first_nic_by_vm = dict[str, JoinedNic]()
         for member in by_name.get((network, domain_name), ()):
-            domains.setdefault(member.domain, member)
-        if domains or not named_ends(document, text):
-            nics = list(domains.values())
+            first_nic_by_vm.setdefault(member.domain, member)
+        nics = list(first_nic_by_vm.values())
+        matches_only_the_file = not nics and bool(named_ends(document, text))
+        if not matches_only_the_file:
             holder = nics[0] if nics else None
             references.append(
                 VmReference(
@@ -136,8 +140,11 @@ def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
         for number, text in enumerate(router.floating.values(), 1):
             yield Section.ROUTERS.part(name, "floating", number), text
         for number, forward in enumerate(router.forwards, 1):
-            for text, _ in filter(None, map(split_reference_port, forward.to)):
-                yield Section.ROUTERS.part(name, "forwards", number), text
+            for target in forward.to:
+                reference_and_port = split_reference_port(target)
+                if reference_and_port is not None:
+                    text, _port = reference_and_port
+                    yield Section.ROUTERS.part(name, "forwards", number), text
     for name, group in document.groups.items():
         yield from ((Section.GROUPS.id(name), text) for text in group.members)
     for name, rules in document.acls.items():

@@ -95,7 +95,7 @@ class Expansion:
         """Append a generated entry to a section that the file has."""
         entry = mark(keys, origin.place)
         self.replace(section, name, entry)
-        self.data[section].put(name, entry, origin.place)
+        self.data[section].places[name] = origin.place
         self.origins[section, name] = origin.path
 
     def linked_ends(self) -> Iterator[tuple[str, str]]:
@@ -121,18 +121,18 @@ class Expansion:
 
     def _mutable_links(self, place: Place) -> MarkedList | None:
         """Return a modifiable copy of the `links` section, or None if the section is malformed."""
-        written: Any = self.data.get("links")
-        is_already_copied = written is not self.written.get("links")
+        current: Any = self.data.get("links")
+        is_already_copied = current is not self.written.get("links")
         if is_already_copied:
-            return written if isinstance(written, MarkedList) else None
+            return current if isinstance(current, MarkedList) else None
         place = self.data.places.get("links", place)
         links = MarkedList(place)
-        if isinstance(written, MarkedList):
-            links.extend(written)
-            links.places.extend(written.places)
-        elif isinstance(written, MarkedDict) and "ends" in written:
-            links.put(written, written.place)
-        elif written is not None:
+        if isinstance(current, MarkedList):
+            links.extend(current)
+            links.places.extend(current.places)
+        elif isinstance(current, MarkedDict) and "ends" in current:
+            links.put(current, current.place)
+        elif current is not None:
             return None
         self.data.put("links", links, place)
         return links

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.nodes import NODE_KINDS
@@ -29,6 +29,15 @@ MAX_UPLINK_VLANS: Final = 250_000
 """The limit on the total number of VLANs on all uplinks that are generated from `hosts` lists."""
 
 _HASH_LENGTH: Final = 6
+
+
+class _PlannedLink(NamedTuple):
+    """A link that a LAN or overlay `node` needs to one of the `candidates` among the bridges of a host."""
+
+    node: str
+    host: str
+    candidates: list[str]
+    origin: Origin
 
 
 def bridge_name(host: str, prefix: str = DEFAULT_PREFIX) -> str:
@@ -67,9 +76,13 @@ class HostBridges:
         for name, node in self._nodes.items():
             is_remote = node.get("ovsdb") or node.get("openflow")
             if node.get("kind") == "bridge" and not is_remote:
-                host = node.get("host") or (next(iter(self.hosts)) if len(self.hosts) == 1 else HOME)
+                host = node.get("host") or self._default_host()
                 self._host_of[name] = str(host)
                 self._declared_by_host[str(host)].append(name)
+
+    def _default_host(self) -> str:
+        """Return the host of a bridge without a `host` key: the only declared host, or else HOME."""
+        return next(iter(self.hosts)) if len(self.hosts) == 1 else HOME
 
     def host_of(self, bridge: str) -> str | None:
         """Return the host of an Open vSwitch bridge, or None if the bridge is unknown or a remote switch."""
@@ -77,11 +90,12 @@ class HostBridges:
 
     def bridges_of(self, host: str) -> list[str]:
         """Return the declared and the generated Open vSwitch bridges of a host."""
-        only_host = next(iter(self.hosts)) if len(self.hosts) == 1 else HOME
-        return [name for name, place in self._host_of.items() if (place or only_host) == host]
+        default_host = self._default_host()
+        return [name for name, bridge_host in self._host_of.items() if (bridge_host or default_host) == host]
 
     def bridges_for(self, node: str, host: str, prefix: str | None, origin: Origin) -> list[str]:
         """Return the host's candidate bridges for a link to a LAN or overlay. Create a bridge if needed."""
+        # The host HOME has an empty name, so its bridge is named after the topology.
         label = host or self._expansion.data.get("name")
         if not is_name(label):
             self.incomplete = True  # Validation reports the invalid name later.
@@ -150,7 +164,9 @@ class HostBridges:
 
     def _suggest(self, name: str) -> str:
         host = name.removeprefix(DEFAULT_PREFIX)
-        host_bridges = self._declared_by_host.get(host) or [self._full_names.get(DEFAULT_PREFIX + host, "")]
+        host_bridges = self._declared_by_host.get(host, [])
+        if not host_bridges and DEFAULT_PREFIX + host in self._full_names:
+            host_bridges = [self._full_names[DEFAULT_PREFIX + host]]
         if host in self.hosts and len(host_bridges) == 1 and host_bridges[0]:
             return f"the bridge of host {shown(host)} is named {shown(host_bridges[0])}"
         return self._expansion.suggest(name, self._bridge_names, "the bridges are")
@@ -159,7 +175,7 @@ class HostBridges:
 def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys]) -> HostBridges:
     """Link each LAN and overlay to a bridge on every host in its `hosts` list. Add missing bridges."""
     bridges = HostBridges(expansion)
-    planned_links: list[tuple[str, str, list[str], Origin]] = []
+    planned_links: list[_PlannedLink] = []
     vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
@@ -178,10 +194,9 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
             _report_too_many(expansion, Origin(("nodes", name, "hosts"), node.places["hosts"]), vlans)
             bridges.incomplete = True
             continue
-        planned_links += [
-            (name, host, bridges.bridges_for(name, host, prefix, origin), origin)
-            for host, origin in hosts.items()
-        ]
+        for host, origin in hosts.items():
+            candidates = bridges.bridges_for(name, host, prefix, origin)
+            planned_links.append(_PlannedLink(name, host, candidates, origin))
     if planned_links:
         _link_bridges(expansion, planned_links, _connected_hosts(expansion, keys_by_node, bridges))
         _insert_bridges(expansion, bridges.added)
@@ -252,24 +267,27 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
     if value is None:
         return {}
     origin = Origin(("nodes", name, "hosts"), node.places["hosts"])
-    hosts: dict[str, Origin] | None = None
     if not is_name(name) or (bridges.incomplete and not bridges.hosts):
-        pass  # Other checks report an invalid node name or an invalid `hosts` section.
-    elif value == ALL:
-        hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
-    elif isinstance(value, MarkedList | str):
-        hosts = read_names(expansion, value, origin)
-        unknown_hosts = [host for host in hosts or () if host not in bridges.hosts]
-        for host in unknown_hosts:
-            hint = expansion.suggest(host, (ALL,) if host.lower() == ALL else bridges.hosts, "the hosts are")
-            remedy = hint or "write 'hosts: all', or add the host to 'hosts' at the top of the file"
-            expansion.report((hosts or {}).pop(host), f"unknown host {shown(host)}", remedy)
-            bridges.incomplete = True
-    else:
+        bridges.incomplete = True  # Other checks report an invalid node name or an invalid `hosts` section.
+        return {}
+    if value == ALL:
+        return dict.fromkeys(bridges.hosts or (HOME,), origin)
+    if not isinstance(value, MarkedList | str):
         message = f"expected 'all' or a list of hosts, but found {kind_of(value)}"
         expansion.report(origin, message, "write 'hosts: all', or a list such as 'hosts: [hv1, hv2]'")
-    bridges.incomplete |= hosts is None
-    return hosts or {}
+        bridges.incomplete = True
+        return {}
+    listed = read_names(expansion, value, origin)
+    if listed is None:
+        bridges.incomplete = True
+        return {}
+    for host, host_origin in listed.items():
+        if host not in bridges.hosts:
+            hint = expansion.suggest(host, (ALL,) if host.lower() == ALL else bridges.hosts, "the hosts are")
+            remedy = hint or "write 'hosts: all', or add the host to 'hosts' at the top of the file"
+            expansion.report(host_origin, f"unknown host {shown(host)}", remedy)
+            bridges.incomplete = True
+    return {host: host_origin for host, host_origin in listed.items() if host in bridges.hosts}
 
 
 def _connected_hosts(
@@ -281,6 +299,7 @@ def _connected_hosts(
         for name, node in expansion.entries("nodes")
         if node.get("kind") == "uplink" and isinstance(node.get("lan"), str)
     }
+    # A connection is an entry under `links` or a node's `bridge` key. An uplink stands for its LAN.
     pairs = list(expansion.linked_ends())
     pairs += [(name, keys.of_node.bridge or "") for name, keys in keys_by_node.items() if keys.of_node]
     return {(lan_of.get(end, end), bridges.host_of(peer)) for end, peer in pairs}
@@ -288,10 +307,10 @@ def _connected_hosts(
 
 def _link_bridges(
     expansion: Expansion,
-    wanted: list[tuple[str, str, list[str], Origin]],
+    planned_links: list[_PlannedLink],
     connected: set[tuple[str, str | None]],
 ) -> None:
-    for node, host, candidates, origin in wanted:
+    for node, host, candidates, origin in planned_links:
         if (node, host) in connected or not candidates:
             continue
         if len(candidates) == 1:

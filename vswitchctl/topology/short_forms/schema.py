@@ -60,23 +60,35 @@ _ROUTER_BRIDGE: Final = (
 def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
     """Extend `schema` in place to accept the shorthand syntax. `name` is the JSON Schema for valid names."""
     definitions = schema["$defs"]
-    names = {"type": "array", "items": name, "uniqueItems": True}
+    name_list = {"type": "array", "items": name, "uniqueItems": True}
+    _allow_names_as_sections(schema["properties"], name, name_list)
+    _make_tenant_optional(definitions)
+    _add_router_keys(definitions, name)
+    _add_node_keys(definitions, name, name_list)
+
+
+def _allow_names_as_sections(
+    sections: dict[str, Any], name: dict[str, Any], name_list: dict[str, Any]
+) -> None:
+    """Let `hosts` and `tenants` be one name, a list of names, or a mapping whose values may be empty."""
     for key, description in _SECTIONS.items():
-        mapping = schema["properties"][key]
+        mapping = sections[key]
+        title = mapping.pop("title")
         mapping["additionalProperties"] = {"anyOf": [mapping["additionalProperties"], _NULL]}
         one_name = {**name, "not": {"const": ALL}} if key == "hosts" else name
-        schema["properties"][key] = _property_schema(
-            mapping.pop("title"), description, mapping, names, one_name
-        )
+        sections[key] = _property_schema(title, description, mapping, name_list, one_name)
+
+
+def _make_tenant_optional(definitions: dict[str, Any]) -> None:
     for definition in definitions.values():
         if "tenant" in definition.get("required", ()):
             definition["required"].remove("tenant")
             definition["properties"]["tenant"]["description"] = _TENANT
             if not definition["required"]:
                 del definition["required"]
-    definitions["Interface"]["properties"]["bridge"] = _property_schema(
-        "Bridge", _INTERFACE_BRIDGE, name, _NULL
-    )
+
+
+def _add_router_keys(definitions: dict[str, Any], name: dict[str, Any]) -> None:
     subnets = {"type": "array", "items": patterns.PREFIXED}
     definitions["Router"]["properties"] |= {
         "through_host": _property_schema("Through Host", _THROUGH_HOST, patterns.BOOLEAN, name, _NULL),
@@ -84,11 +96,17 @@ def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
         "bridge": _property_schema("Bridge", _ROUTER_BRIDGE, name, _NULL),
     }
     definitions["RouterRoute"]["required"].remove("via")
+
+
+def _add_node_keys(definitions: dict[str, Any], name: dict[str, Any], name_list: dict[str, Any]) -> None:
+    definitions["Interface"]["properties"]["bridge"] = _property_schema(
+        "Bridge", _INTERFACE_BRIDGE, name, _NULL
+    )
     for kind, model in NODE_KINDS.items():
         keys = definitions[model.__name__]["properties"]
         keys["bridge"] = _property_schema("Bridge", _NODE_BRIDGE, name, _NULL)
         if kind in SPANNING_KINDS:
-            keys["hosts"] = _property_schema("Hosts", _NODE_HOSTS, {"const": ALL}, names, name, _NULL)
+            keys["hosts"] = _property_schema("Hosts", _NODE_HOSTS, {"const": ALL}, name_list, name, _NULL)
             prefix = {**name, "maxLength": MAX_PREFIX_LENGTH}
             keys["bridge_prefix"] = _property_schema("Bridge Prefix", _PREFIX, prefix, _NULL)
 

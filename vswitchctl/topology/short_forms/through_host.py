@@ -40,7 +40,7 @@ _ROUTER_OFFSET: Final = 2
 
 
 class _Refused(Exception):
-    """Carries the key, the message and the remedy of an error in a router."""
+    """An error in a router. The arguments are the offending key, the message and the remedy."""
 
 
 def _refuse_dependent_keys(router: MarkedDict) -> None:
@@ -77,7 +77,7 @@ def _connect(
 ) -> None:
     """Add the objects of one router to the document, and its new keys to `expanded`."""
     topology = expansion.data.get("name")
-    place = router.places["through_host"]
+    origin = Origin(("routers", name, "through_host"), router.places["through_host"])
     for key in ("outside", "nat"):
         if router.get(key) is not None:
             raise _Refused(key, f"a router with 'through_host' cannot have '{key}'", f"remove '{key}'")
@@ -89,27 +89,36 @@ def _connect(
     mac = exit_mac(str(topology), uplink)
     routes = _written_routes(router, transits, mac)
     for subnet in transits:
-        route = {"to": DEFAULT_ROUTES[subnet.version][0], "via": str(subnet[_HOST_OFFSET])}
-        expansion.origins["routers", name, "routes", len(routes)] = ("routers", name, "through_host")
-        routes.put(mark({**route, "mac": mac}, place), place)
+        default_route = {
+            "to": DEFAULT_ROUTES[subnet.version][0],
+            "via": str(subnet[_HOST_OFFSET]),
+            "mac": mac,
+        }
+        expansion.origins["routers", name, "routes", len(routes)] = origin.path
+        routes.put(mark(default_route, origin.place), origin.place)
+
     ipv4_transit = transits[0]
-    nat_address = str(ipv4_transit[_ROUTER_OFFSET])
-    for key, value in (("outside", network), ("nat", nat_address), ("routes", routes)):
-        expanded.put(key, value, place)
-    for key in ("outside", "nat"):
-        expansion.origins["routers", name, key] = ("routers", name, "through_host")
-    origin = Origin(("routers", name, "through_host"), place)
-    transit: dict[str, Any] = {
+    for key, value in (("outside", network), ("nat", str(ipv4_transit[_ROUTER_OFFSET]))):
+        expanded.put(key, value, origin.place)
+        expansion.origins["routers", name, key] = origin.path
+    expanded.put("routes", routes, origin.place)
+
+    device = device_name(str(topology), uplink, "exit")
+    node = {"kind": "uplink", "interface": device, "network": network, "lan": SEPARATE, "through_host": True}
+    expansion.add("networks", network, _transit_network(router, transits), origin)
+    expansion.add("nodes", uplink, node, origin)
+    expansion.add_link(bridge, uplink, origin)
+
+
+def _transit_network(router: MarkedDict, transits: list[AnyNetwork]) -> dict[str, Any]:
+    """Return the settings of the network between a router and its host."""
+    settings: dict[str, Any] = {
         "subnets": [str(subnet) for subnet in transits],
         "gateway": [str(subnet[_ROUTER_OFFSET]) for subnet in transits],
     }
     if "tenant" in router:
-        transit["tenant"] = router["tenant"]
-    device = device_name(str(topology), uplink, "exit")
-    node = {"kind": "uplink", "interface": device, "network": network, "lan": SEPARATE, "through_host": True}
-    expansion.add("networks", network, transit, origin)
-    expansion.add("nodes", uplink, node, origin)
-    expansion.add_link(bridge, uplink, origin)
+        settings["tenant"] = router["tenant"]
+    return settings
 
 
 def _check_added_names(expansion: Expansion, network: str, uplink: str) -> None:
@@ -169,7 +178,8 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
     inside_networks = [
         networks[name] for name in map(str, _items(router.get("networks"))) if name in networks
     ]
-    for text in (text for network in inside_networks for text in _items(network.get("subnets"))):
+    inside_subnets = [text for network in inside_networks for text in _items(network.get("subnets"))]
+    for text in inside_subnets:
         with suppress(ValueError):  # The network reports its malformed subnet itself.
             used = ip_network(str(text))
             if used.overlaps(transits[used.version]):
@@ -221,7 +231,7 @@ def _written_routes(router: MarkedDict, transits: list[AnyNetwork], mac: str) ->
 
 
 def _leading_to_host(route: MarkedDict, transits: list[AnyNetwork], mac: str) -> MarkedDict:
-    """Return a copy of a route without a next hop, which opens a further network of the host."""
+    """Return a copy of a route that lacks a next hop, with the host filled in as the next hop."""
     version = 6 if ":" in str(route["to"]) else 4
     transit = next((subnet for subnet in transits if subnet.version == version), None)
     if transit is None:
