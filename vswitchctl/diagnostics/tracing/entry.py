@@ -54,7 +54,7 @@ class Sender:
 
     @property
     def owner(self) -> Owner:
-        entity = Section.INTERFACES.id(self.end) if self.is_end else EntityId(self.entity)
+        entity = Section.INTERFACES.id(self.end) if self.is_endpoint else EntityId(self.entity)
         return Owner(self.topology.name, entity)
 
     @property
@@ -67,7 +67,7 @@ class Sender:
         This is normally the interface's own MAC address. Port security may require a different MAC address,
         for example for a VRRP virtual IP.
         """
-        interface = self.topology.interface(self.end) if self.is_end else None
+        interface = self.topology.interface(self.end) if self.is_endpoint else None
         if interface is None or not address:
             return self.mac
         parsed = ip_address(address)

@@ -147,7 +147,7 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     The ingress port normally identifies the sender. On a shared port, such as an uplink, the function
     compares the source MAC or IP address instead.
     """
-    mac_may_match = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
+    mac_may_match = _may_have_value(packet, "dl_src", source.mac) if source.is_endpoint else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
         has_port_to_itself = not source.via
         return has_port_to_itself or mac_may_match
@@ -166,7 +166,7 @@ def _has_fixed_in_port(names: HostNames, source: Sender) -> bool:
     is_on_other_host = source.bridge == ""
     if is_on_other_host:
         return False
-    return not source.is_end or _keeps_in_port(names, source)
+    return not source.is_endpoint or _keeps_in_port(names, source)
 
 
 def _keeps_in_port(names: HostNames, source: Sender) -> bool:

@@ -529,8 +529,10 @@ class _Proof:
         if not forth.delivered or one_way:
             return forth
         arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-        if not source.is_end or not to.is_end:  # One side is an uplink, so the reply passes the gateway.
-            answer = arrived.turned(to, to.topology.gateway_mac(to.network))
+        if (
+            not source.is_endpoint or not to.is_endpoint
+        ):  # One side is an uplink, so the reply passes the gateway.
+            answer = arrived.build_reply(to, to.topology.gateway_mac(to.network))
         elif forth.walk.translations:  # If NAT changed the request, reply to the translated address.
             answer = arrived.build_reply(
                 to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived)
@@ -539,7 +541,7 @@ class _Proof:
             version = packet.ip_version
             is_direct = addressing == Addressing.DIRECT
             by_gateway = is_direct and self._expectations.by_gateway(to.end, source.end, version)
-            answer = packet.turned(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
+            answer = packet.build_reply(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
         reply = yield from self._trace_direction(to, source, answer, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 

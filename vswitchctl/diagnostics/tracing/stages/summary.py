@@ -107,7 +107,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     """Describe each visit, which is a run of trace steps on one bridge, and the links between the visits."""
     walk = context.walk
     source = context.source
-    sender = source.end if source.is_end and not source.via else ""
+    sender = source.end if source.is_endpoint and not source.via else ""
     if visits:
         yield from bridge_stages(context, visits[0], sender)
     for previous, visit in pairwise(visits):
