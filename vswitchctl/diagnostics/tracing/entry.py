@@ -32,7 +32,7 @@ class Sender:
     - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
     - `arrival_network` names the network in which the packet arrives, if known.
 
-    `entity` and `inside` are empty if the source is a VM or a namespace.
+    `entity` and `arrival_network` are empty if the source is a VM or a namespace.
     """
 
     stored: Stored
