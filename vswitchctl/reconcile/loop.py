@@ -41,6 +41,7 @@ from vswitchctl.reconcile.protocol import IntentStore, Progress
 from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.setting_runner import SettingRunner
 from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
+from vswitchctl.reconcile.stale_megaflows import StaleMegaflows
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.runtime.time_scale import scaled
@@ -159,7 +160,8 @@ class Loop:
         - `query_timeout` is how many seconds a query waits for a running pass, or -1 for no limit.
         - `replica` is an existing flow cache to reuse, which may already be loading flows.
         - `holders_dir` is the directory that keeps the holders of numbers across restarts.
-        - `appctl` lists connections, so that a router's zone can be flushed in part.
+        - `appctl` lists connections, so that a router's zone can be flushed in part, and empties the
+          cache of an older userspace datapath.
         """
         self.store = store
         self.state = state
@@ -170,6 +172,7 @@ class Loop:
         self.openflow = openflow
         self.remote = remote
         self.zones = Zones(HolderFile(holders_dir, "zones"), appctl)
+        self._stale_megaflows = StaleMegaflows(appctl)
         self._declared_zones = Latest(find_host_zones)
         self._numbers = BridgeNumbers(HolderFile(holders_dir, "bridges"))
         self.replica = replica or FlowReplica(openflow)
@@ -470,6 +473,7 @@ class Loop:
             intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
         )
         flows.open_zones(self.ovs)
+        self._stale_megaflows.flush(self.ovs, devices.ovs, flows.pass_changes.flow_mods)
 
     def _report_status(self, done: Pass, full_intent: Intent, dead_ports: frozenset[PortKey]) -> None:
         """Write the status of the topologies and the failed links to the database."""
