@@ -71,7 +71,7 @@ def _check_modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
             check="modules",
             level="warning",
             found=f"these kernel modules are neither loaded nor installed: {', '.join(missing)}",
-            remedy=f"run 'modprobe {' '.join(missing)}', or install the kernel's modules",
+            remedy=f"run 'modprobe -a {' '.join(missing)}', or install the kernel's modules",
         )
     return _finding(check="modules", level="ok", found=f"available: {', '.join(sorted(needed))}")
 
