@@ -171,12 +171,14 @@ def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses
 
 
 def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLab) -> None:
-    """The restarted host is briefly active. Without its daemon, the first host cannot undo any damage."""
+    """The restarted host must not take over, because the first host has no daemon to undo the damage."""
     active, standby, _ = (one.host for one in shared_routers(lab.topology)[0].order)
 
-    def count_resignations() -> int:
+    def count_takeovers(network: str) -> int:
         events = lab.api(standby, "/events:latest?kind=gateway&host=.")
-        return sum(event["kind"] == "gateway.left" and "'wan'" in event["message"] for event in events)
+        return sum(
+            event["kind"] == "gateway.taken" and f"'{network}'" in event["message"] for event in events
+        )
 
     def unreachable_nodes() -> list[str]:
         ping = "ping", "-c1", "-W1", OUTSIDE
@@ -186,11 +188,14 @@ def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLa
 
     until(lambda: lab.translating() == active, "the first host translates")
     until_no_problems(unreachable_nodes, "all nodes reach the outside")
-    resignations = count_resignations()
+    # The standby host comes first for 'red-web', and takes that gateway back at the end of its return.
+    returns = count_takeovers("red-web")
+    takeovers = count_takeovers("wan")
     try:
         lab.ok("fail", "daemon", active)
         lab.machine(standby).kill("ovs")
-        until(lambda: count_resignations() > resignations, "the restarted host is a standby host again")
+        until(lambda: count_takeovers("red-web") > returns, "the restarted host has returned")
+        assert count_takeovers("wan") == takeovers
         # Linux would soon ask for the address again, but other routers keep an announced MAC for hours.
         announced_mac = lab.topology.lan_gateway_mac("wan", f"rack-br-{standby}")
         lab.site.run(*f"ip -n router neigh replace {SEEN['red-1']} lladdr {announced_mac} dev eth0".split())
