@@ -95,7 +95,10 @@ def test_renaming_the_lan_is_planned_and_announced(lab: NatSite) -> None:
         plan = lab.apply(TOPOLOGY.replace("rack:", "shelf:"))
         lab.wait_for_active(SECOND)
         assert "moves the gateway of network outside from host hv2 to host hv1" in plan
-        assert f"changes and announces the MAC address of {FLOATING}" in plan
+        mac_changes = plan.partition("changes and announces the MAC address of ")[2].partition(" on the LAN")[
+            0
+        ]
+        assert FLOATING in mac_changes.split(", ")
         assert lab.site.pings("router", FLOATING)
         lab.apply(TOPOLOGY)
         lab.wait_for_active(FIRST)

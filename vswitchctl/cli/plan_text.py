@@ -90,10 +90,14 @@ def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bo
     if len(shown) < len(listed):
         yield [(f"  {_describe_omitted(listed[len(shown) :])}; --verbose lists all", "red")]
     if summarizes_macs:
-        addresses = {address for entry in mac_changes for address in entry.addresses}
-        yield [
-            (f"  changes and announces the MAC address of {len(addresses)} IP addresses on the LAN", "red")
-        ]
+        yield [(f"  {_describe_mac_changes(mac_changes)}", "red")]
+
+
+def _describe_mac_changes(changes: Sequence[InterruptionView]) -> str:
+    from vswitchctl.topology.similar_names import list_some
+
+    addresses = [address for entry in changes for address in entry.addresses]
+    return f"changes and announces the MAC address of {list_some(addresses)} on the LAN"
 
 
 def _describe_omitted(omitted: Sequence[InterruptionView]) -> str:

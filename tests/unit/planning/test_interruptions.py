@@ -97,10 +97,11 @@ def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> Non
     doubt = InterruptionView(kind="unknown", route=ROUTE, count=1, message="may cut")
     cuts = [InterruptionView(kind="connections", route=str(n), count=2, message="cuts") for n in range(25)]
     merged = merge_interruptions([*macs, doubt, *cuts])
+    first_eight = ", ".join(f"10.{n}.0.1" for n in range(8))
     assert [line[0][0].strip() for line in interruption_lines(merged)] == [
         "Interruptions:",
         *["cuts"] * 20,
         "and 6 more, which cut 10 open connections and may cut 1 open connection; --verbose lists all",
-        "changes and announces the MAC address of 30 IP addresses on the LAN",
+        f"changes and announces the MAC address of {first_eight} and 22 more on the LAN",
     ]
     assert len(list(interruption_lines(merged, verbose=True))) == 1 + len(merged)
