@@ -200,4 +200,4 @@ def test_a_dead_host_on_the_lan_is_one_problem(lab):
     assert not pings("db-1", "10.2.0.3")(lab)
     (problem,) = read_status(lab)["problems"]
     assert (problem["kind"], problem["hosts"]) == ("host", ["hv3"])
-    assert any("VLAN 102" in reason for reason in problem["consequences"]), problem
+    assert not any("VLAN" in reason for reason in problem["consequences"]), problem
