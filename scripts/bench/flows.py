@@ -17,11 +17,9 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import platform
 import resource
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -29,6 +27,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from dummy_switch import Switch
+from stand_ins import BRIDGE
 from usage import cpu_seconds
 
 from vswitchctl.drivers.openflow import OpenFlowDriver
@@ -46,8 +46,6 @@ from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import Table
 from vswitchctl.reconcile.diff import diff
 
-SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
-BRIDGE = "br0"
 NEW, ESTABLISHED, TRACKED = 1 << 0, 1 << 1, 1 << 5
 """ct_state bits, ovs-fields(7)."""
 
@@ -187,46 +185,6 @@ def compiled(count: int) -> FlowTable:
     return table
 
 
-class Switch:
-    """A private Open vSwitch with one bridge."""
-
-    def __init__(self, rundir: Path) -> None:
-        self._database = f"unix:{rundir}/db.sock"
-        self._file = f"{rundir}/conf.db"
-        self._env = os.environ | dict.fromkeys(("OVS_RUNDIR", "OVS_DBDIR", "OVS_LOGDIR"), str(rundir))
-        self._daemons: list[subprocess.Popen[bytes]] = []
-
-    def run(self, *argv: str) -> None:
-        done = subprocess.run(argv, env=self._env, capture_output=True, text=True, check=False)
-        if done.returncode:
-            sys.exit(f"bench/flows: {' '.join(argv)}: {done.stdout[:500]}{done.stderr}")
-
-    def _start(self, *argv: str) -> None:
-        self._daemons.append(subprocess.Popen([*argv, "-vconsole:off"], env=self._env))
-
-    def start(self) -> None:
-        self.run("ovsdb-tool", "create", self._file, SCHEMA)
-        self._start("ovsdb-server", f"--remote=p{self._database}", self._file)
-        vsctl = ("ovs-vsctl", f"--db={self._database}", "--retry", "--timeout=30")
-        self.run(*vsctl, "--no-wait", "init")
-        self._start("ovs-vswitchd", "--enable-dummy=override", self._database)
-        bridge = ("set", "bridge", BRIDGE, "fail_mode=secure", "datapath_type=dummy")
-        self.run(*vsctl, "add-br", BRIDGE, "--", *bridge)
-
-    def stop(self) -> None:
-        for daemon in reversed(self._daemons):
-            daemon.terminate()
-            daemon.wait()
-
-    def spent(self) -> float:
-        """Processor seconds of ovs-vswitchd so far."""
-        return cpu_seconds(self._daemons[-1].pid)
-
-    def ofctl(self, *argv: str) -> float:
-        """Seconds of one ovs-ofctl run, which must succeed."""
-        return timed(lambda: self.run("ovs-ofctl", "-O", "OpenFlow14", *argv))
-
-
 def timed(work: Callable[[], object]) -> float:
     began = time.perf_counter()
     work()
@@ -242,8 +200,12 @@ class Bench:
         self.table = table
         self.text = str(text)
 
+    def ofctl(self, *argv: str) -> float:
+        """Run ovs-ofctl, which must succeed, and return the seconds that it took."""
+        return timed(lambda: self.switch.run("ovs-ofctl", "-O", "OpenFlow14", *argv))
+
     def empty(self) -> None:
-        self.switch.ofctl("del-flows", BRIDGE)
+        self.ofctl("del-flows", BRIDGE)
         if self.driver.read(BRIDGE).owned:
             sys.exit("bench/flows: the bridge does not get empty")
 
@@ -264,25 +226,25 @@ class Bench:
         self.empty()
         figures = {}
         for name, work in (("program", self.program), ("resync", self.resync)):
-            before = self.switch.spent()
+            before = cpu_seconds(self.switch.pid)
             figures[f"{name}_s"] = timed(work)
-            figures[f"{name}_switch_s"] = self.switch.spent() - before
+            figures[f"{name}_switch_s"] = cpu_seconds(self.switch.pid) - before
         return figures | {"listing_s": timed(self.listing)}
 
     def theirs(self) -> dict[str, float]:
         self.empty()
         return {
-            "ofctl_bundle_s": self.switch.ofctl("--bundle", "add-flows", BRIDGE, self.text),
-            "ofctl_diff_s": self.switch.ofctl("diff-flows", BRIDGE, self.text),
+            "ofctl_bundle_s": self.ofctl("--bundle", "add-flows", BRIDGE, self.text),
+            "ofctl_diff_s": self.ofctl("diff-flows", BRIDGE, self.text),
         }
 
     def round(self, number: int) -> dict[str, float]:
         """Both, in an order that alternates; whichever programmed, the other one's reading must agree."""
         first, second = (self.ours, self.theirs) if number % 2 else (self.theirs, self.ours)
         figures = first()
-        self.switch.ofctl("diff-flows", BRIDGE, self.text)
+        self.ofctl("diff-flows", BRIDGE, self.text)
         self.resync()
-        return figures | second() | {"ofctl_start_s": self.switch.ofctl("dump-desc", BRIDGE)}
+        return figures | second() | {"ofctl_start_s": self.ofctl("dump-desc", BRIDGE)}
 
 
 @contextmanager

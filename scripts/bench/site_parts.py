@@ -16,59 +16,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from stand_ins import BRIDGE
+from dummy_switch import Switch
 
 from vswitchctl.cli.common.client import Client
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.settings import Settings
-
-SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
-
-
-class Switch:
-    """A private Open vSwitch on the dummy datapath with one bridge and no ports."""
-
-    def __init__(self, rundir: Path) -> None:
-        self._database = f"unix:{rundir}/db.sock"
-        self._file = f"{rundir}/conf.db"
-        self._env = os.environ | dict.fromkeys(("OVS_RUNDIR", "OVS_DBDIR", "OVS_LOGDIR"), str(rundir))
-        self._daemons: list[subprocess.Popen[bytes]] = []
-
-    def run(self, *argv: str) -> str:
-        return subprocess.run(argv, env=self._env, capture_output=True, text=True, check=True).stdout
-
-    def _start(self, *argv: str) -> None:
-        self._daemons.append(subprocess.Popen([*argv, "-vconsole:off"], env=self._env))
-
-    def start(self) -> None:
-        self.run("ovsdb-tool", "create", self._file, SCHEMA)
-        self._start("ovsdb-server", f"--remote=p{self._database}", self._file)
-        vsctl = ("ovs-vsctl", f"--db={self._database}", "--retry", "--timeout=30")
-        self.run(*vsctl, "--no-wait", "init")
-        self._start("ovs-vswitchd", "--enable-dummy=override", "--pidfile", self._database)
-        bridge = (
-            "set",
-            "bridge",
-            BRIDGE,
-            "fail_mode=secure",
-            "datapath_type=netdev",
-        )  # dummy, by the override
-        self.run(*vsctl, "add-br", BRIDGE, "--", *bridge)
-
-    def stop(self) -> None:
-        for daemon in reversed(self._daemons):
-            daemon.terminate()
-            daemon.wait()
-
-    @property
-    def pid(self) -> int:
-        """Of ovs-vswitchd."""
-        return self._daemons[-1].pid
-
-    @property
-    def environment(self) -> dict[str, str]:
-        return self._env
 
 
 @dataclass

@@ -39,7 +39,7 @@ def parts(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     import site_parts
 
     yield site_parts
-    for name in ("site_parts", "estate", "stand_ins"):
+    for name in ("site_parts", "dummy_switch", "estate", "stand_ins"):
         sys.modules.pop(name, None)
 
 
