@@ -34,7 +34,7 @@ class BlockedPorts:
             try:
                 self._repair_bridge(bridge, desired, ovs, flows)
             except RetryableError as error:
-                flows.failures[desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {error}"
+                flows.record_failure(bridge, str(error))
                 self.suspect(bridge)
 
     def _repair_bridge(self, bridge: str, desired: DesiredState, ovs: ObservedOvs, flows: FlowPass) -> None:

@@ -180,7 +180,7 @@ class FlowPass:
                         f"a required conntrack zone is still used by topology '{topology}'. That topology "
                         "cannot release the zone, because the topology cannot be compiled"
                     )
-                    self._bridge_failed(bridge, reason)
+                    self.record_failure(bridge, reason)
         return kept
 
     def _recheck_lost_zones(self) -> None:
@@ -234,7 +234,7 @@ class FlowPass:
 
     def _mark_unreachable(self, bridge: str, error: RetryableError) -> None:
         self._unreachable_bridges.add(bridge)
-        self._bridge_failed(bridge, str(error))
+        self.record_failure(bridge, str(error))
 
     def _learn_zone_users(self, bridge: str) -> None:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
@@ -346,7 +346,7 @@ class FlowPass:
         changed = chain(add, delta.remove)
         wrong = installed != desired and any(installed.get(key) != desired.get(key) for key in changed)
         if wrong and not refused and not conflicts and bridge not in self._without_groups:
-            self._bridge_failed(
+            self.record_failure(
                 bridge, "the flows on the bridge differ from the flows that the daemon has just installed"
             )
 
@@ -393,13 +393,13 @@ class FlowPass:
         progress(len(put) + len(remove))
         for meter, reason in refused.items():
             owner = self._desired.meter_owners.get((bridge, meter))
-            self._bridge_failed(bridge, f"the switch refused meter {meter}: {reason}", owner)
+            self.record_failure(bridge, f"the switch refused meter {meter}: {reason}", owner)
         installed = self.replica.meters(bridge).owned
         wrong = [
             meter for meter, wanted in put.items() if meter not in refused and installed.get(meter) != wanted
         ]
         if wrong:
-            self._bridge_failed(
+            self.record_failure(
                 bridge,
                 (
                     "these meters on the bridge differ from the meters that the daemon has just installed: "
@@ -422,7 +422,7 @@ class FlowPass:
                 self._apply_groups(bridge, put=updates, present=delta.change, remove=())
         except ApplyError as error:  # The flows must still be updated, because an ACL may have changed.
             self._without_groups.add(bridge)
-            self._bridge_failed(bridge, str(error))
+            self.record_failure(bridge, str(error))
 
     def _delete_unused_groups(self, bridge: str) -> None:
         """Delete the unwanted groups of a bridge, after the flows have stopped referring to them."""
@@ -533,7 +533,7 @@ class FlowPass:
             # Record the error only for reachable bridges, as unreachable bridges already have an error.
             for bridge in waiting:
                 if bridge not in self._unreachable_bridges:
-                    self._bridge_failed(bridge, str(error))
+                    self.record_failure(bridge, str(error))
             return
         for bridge in waiting:
             self._run_step(bridge, self._update_flows)
@@ -552,7 +552,7 @@ class FlowPass:
                     f"{owner.label} is blocked, because another interface or router on this host has the "
                     f"same conntrack zone {zone}. To assign a free zone, apply the topology's file again"
                 )
-                self._bridge_failed(bridge, reason, owner)
+                self.record_failure(bridge, reason, owner)
             else:
                 self.pending[owner] = f"{owner.label} is blocked until conntrack zone {zone} has been flushed"
                 unflushed.append(owner.label)
@@ -580,9 +580,9 @@ class FlowPass:
 
     def _flow_failed(self, bridge: str, key: FlowKey, desired: FlowTable, reason: str) -> None:
         owner = self._desired.cookies.get(without_rule(cookie(desired[key]))) if key in desired else None
-        self._bridge_failed(bridge, reason, owner)
+        self.record_failure(bridge, reason, owner)
 
-    def _bridge_failed(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
+    def record_failure(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
         """Record a failed bridge update as an error of `owner`, or of the bridge if `owner` is None."""
         self._previous_flows.pop(bridge, None)
         self.failures[owner or self._desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {reason}"

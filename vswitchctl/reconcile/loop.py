@@ -481,7 +481,7 @@ class Loop:
             intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
         )
         flows.open_zones(self.ovs)
-        flows.failures |= self._stale_megaflows.flush(self.ovs, devices.ovs, flows.pass_changes.flow_mods)
+        self._stale_megaflows.flush(self.ovs, devices.ovs, flows)
 
     def _report_status(self, done: Pass, full_intent: Intent, dead_ports: frozenset[PortKey]) -> None:
         """Write the status of the topologies and the failed links to the database."""

@@ -8,12 +8,13 @@ as long as packets match it, so it can admit new connections that an ACL has beg
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.releases import parse_version
-from vswitchctl.model.state.resources import ObservedOvs, Owner
+from vswitchctl.model.state.resources import ObservedOvs
+from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.protocol import Ovs
 
 FIRST_SOUND_RELEASE: Final = (3, 2, 1)
@@ -31,14 +32,14 @@ class StaleMegaflows:
         self._changed_bridges: set[str] = set()
         """The bridges whose flows have changed since the last flush."""
 
-    def flush(self, driver: Ovs, ovs: ObservedOvs, changed_bridges: Iterable[str]) -> dict[Owner, str]:
+    def flush(self, driver: Ovs, ovs: ObservedOvs, flows: FlowPass) -> None:
         """Flush the cache if a userspace bridge has changed.
 
-        If that fails, return the reason for each of these bridges. The next call then tries again.
+        If that fails, record a failure of each of these bridges in `flows`. The next call then tries again.
         """
         if self._appctl is None:
-            return {}
-        self._changed_bridges.update(changed_bridges)
+            return
+        self._changed_bridges.update(flows.pass_changes.flow_mods)
         owners = {}
         for name in self._changed_bridges:
             bridge = ovs.owned.bridges.get(name)
@@ -49,6 +50,7 @@ class StaleMegaflows:
                 self._appctl(FLUSH_COMMAND)
             except VswitchctlError as error:
                 reason = f"the datapath may still forward some packets by the former flows: {error}"
-                return {owner: f"bridge '{name}': {reason}" for name, owner in owners.items()}
+                for name, owner in owners.items():
+                    flows.record_failure(name, reason, owner)
+                return
         self._changed_bridges.clear()
-        return {}
