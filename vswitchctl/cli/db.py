@@ -339,7 +339,7 @@ def _format_restored(file: Path, result: Restored) -> list[str]:
         f"tokens: {', '.join(result.tokens) or 'none'}",
     ]
     if result.reserved:
-        lines.append("these addresses are reserved until their VMs come back:")
+        lines.append("these addresses are reserved until their endpoints come back:")
         lines += [f"  {entry.description}: {' '.join(entry.addresses)}" for entry in result.reserved]
     return lines
 

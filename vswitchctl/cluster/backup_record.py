@@ -1,7 +1,8 @@
 """Record the outcome of the daily backup, and the time by which the next one must succeed.
 
-The record is in the run directory, where it can be written while the disk is full. It uses the monotonic
-clock like the timer, so neither a wrong time nor the days for which a host was off make a backup overdue.
+The record is in the run directory, where it can be written while the disk is full. Like the timer, it
+uses the monotonic clock. A backup therefore does not become overdue while the host is off or its time
+is wrong.
 """
 
 from __future__ import annotations

@@ -293,8 +293,8 @@ def _trace_direction(
 ) -> tuple[Way, Walk]:
     """Trace a packet in one direction. Return a readable report and the raw trace steps.
 
-    If the packet is a reply, `request_walk` holds the trace of the request. Of several equal paths, the
-    report describes one on which the packet is lost, or else the first.
+    If the packet is a reply, `request_walk` holds the trace of the request. If the packet can take several
+    paths, the report describes one that loses it. If all of them deliver it, the report describes the first.
     """
     stopped_hosts: list[HostDown] = []
 
