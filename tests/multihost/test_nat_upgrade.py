@@ -85,11 +85,18 @@ def test_open_connections_keep_their_targets_through_an_upgrade_and_its_failover
         connection.connect((ADDRESS, 80))
         return connection
 
-    def target_of_new_connection() -> str:
-        """Return web1 if a host with release 0.8.0 translates, and web2 otherwise."""
-        with connect_from(next(ports)) as connection, connection.makefile() as reply:
-            connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
-            return reply.read().split()[-1]
+    def target_of_new_connection() -> str | None:
+        """Return web1 if a host with release 0.8.0 translates, and web2 otherwise.
+
+        Return None if NAT moves during these milliseconds. The connection has then not been copied yet, so
+        the other release sends its next packet to the other target.
+        """
+        try:
+            with connect_from(next(ports)) as connection, connection.makefile() as reply:
+                connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+                return reply.read().split()[-1]
+        except ConnectionResetError:
+            return None
 
     def check_and_open_connections(step: str, target: str) -> None:
         """Use every open connection, which another target would reset, and open one more to each target."""
