@@ -133,6 +133,7 @@ class Host:
 
     def install_package(self, package: Path) -> None:
         """Install vswitchctl as docs/how-to/install.md says, and wait until its service is ready."""
+        self.run("rm -f /var/tmp/vswitchctl_*.deb")
         self.upload(package, f"/var/tmp/{package.name}")
         self.run("cd /var/tmp; apt install -y ./vswitchctl_*.deb")
         self.wait_for_service()
