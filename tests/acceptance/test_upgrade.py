@@ -34,6 +34,7 @@ LOGROTATE = "/etc/logrotate.d/vswitchctl"
 NETWORK_HOOK, QEMU_HOOK = (f"/etc/libvirt/hooks/{kind}.d/vswitchctl" for kind in ("network", "qemu"))
 BOOT_SCRIPT, BOOT_UNIT = "/etc/vswitchctl/host-network", "/etc/systemd/system/vswitchctl-host-network.service"
 FILES = (SETTINGS, LOGROTATE, NETWORK_HOOK, QEMU_HOOK, BOOT_SCRIPT, BOOT_UNIT)
+NEW_FILE = "/usr/share/vswitchctl/file-of-the-next-release"
 NEW_LINE = "# A line of the next release.\n"
 SERVER = "198.51.100.1"
 NAT_ADDRESS = "198.51.100.10"
@@ -49,6 +50,7 @@ routers:
   edge:
     networks: [web]
     outside: wan
+    routes: [{to: default, via: 198.51.100.1}]
     nat: 198.51.100.10
     floating: {198.51.100.11: web2}
 nodes:
@@ -83,12 +85,13 @@ def upgrade(host: Host, package: Path) -> str:
 
 
 def with_changed_files(package: Path, directory: Path) -> Path:
-    """Return a copy of the package in which every file for /etc has one more line."""
+    """Return a copy of the package that has one more file, and one more line in every file for /etc."""
     tree, changed = directory / "tree", directory / "next.deb"
     subprocess.run(["dpkg-deb", "--raw-extract", package, tree], check=True)
     for file in FILES:
         (shipped,) = tree.glob(f"**{file}")
         shipped.write_text(shipped.read_text() + NEW_LINE)
+    Path(f"{tree}{NEW_FILE}").touch()
     subprocess.run(["dpkg-deb", "-Znone", "--build", tree, changed], check=True)
     shutil.rmtree(tree)
     return changed
@@ -116,7 +119,7 @@ def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(
     # dpkg cannot unpack the package while another package owns one of its files.
     host.run(f"""
         cd /var/tmp
-        install -D /dev/null obstacle{DEFAULTS}{SETTINGS}
+        install -D /dev/null obstacle{NEW_FILE}
         mkdir obstacle/DEBIAN
         printf '%s\\n' 'Package: obstacle' 'Version: 1' 'Architecture: all' >obstacle/DEBIAN/control
         dpkg-deb --build obstacle
