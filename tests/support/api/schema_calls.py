@@ -37,7 +37,7 @@ SECONDS: Final = {"wait": 0.05, "window": 0.05, "timeout": 0.05}
 """Query parameters that make an answer take its time, and how long it may."""
 
 
-_PATH: Final = re.compile(r"/([a-z-]+)/\{([a-z_]+)\}")
+_PATH: Final = re.compile(r"(?:/([a-z-]+))?/\{([a-z_]+)\}")
 
 
 @dataclass
@@ -61,6 +61,7 @@ class Made:
 class Asker:
     """document: of the API. bodies: by operation. known: values that lead to something there, by the name
     of a parameter of the query, or by what stands before one of the path: 'acls' of `/acls/{name}`.
+    A parameter that follows another one in the path goes by its own name.
 
     unready: calls that may be answered 503 `not-ready`, because what they ask is not on this host.
     """
@@ -82,7 +83,7 @@ class Asker:
     def plain(self, operation_id: str) -> Made:
         """The call that asks for no more than it must, with values that lead to something."""
         operation = self._operation(operation_id)
-        path = {name: self.known[noun][0] for noun, name in _PATH.findall(operation.path)}
+        path = {name: self.known[noun][0] for noun, name in _path_parameters(operation)}
         query = {one.name: self.known[one.name][0] for one in operation.query if one.is_required}
         bodies = self.bodies.get(operation_id)
         body = {"body": bodies[0], "media_type": "application/json"} if bodies else {}
@@ -96,9 +97,7 @@ class Asker:
         operation = self._operation(operation_id)
         good = operation.as_strategy(generation_mode=GenerationMode.POSITIVE)
         bad = operation.as_strategy(generation_mode=GenerationMode.NEGATIVE)
-        in_path = {
-            name: self.known[noun] for noun, name in _PATH.findall(operation.path) if noun in self.known
-        }
+        in_path = {name: self.known[noun] for noun, name in _path_parameters(operation) if noun in self.known}
         in_query = [one.name for one in operation.query if one.name in self.known]
         bodies = self.bodies.get(operation_id)
 
@@ -183,6 +182,11 @@ def operations(document: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for methods in document["paths"].values():
         for method, operation in methods.items():
             yield method, operation["operationId"]
+
+
+def _path_parameters(operation: Any) -> list[tuple[str, str]]:
+    """Return the key in `Asker.known` and the name of each parameter in the path."""
+    return [(noun or name, name) for noun, name in _PATH.findall(operation.path)]
 
 
 def _bound(made: Made) -> None:

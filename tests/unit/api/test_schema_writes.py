@@ -12,7 +12,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, Phase, example, given, settings
 
 from tests.support.api.schema_calls import Asker, Made, operations
 from tests.support.api.served_api import Served, new_app, served_api
@@ -42,6 +42,11 @@ KNOWN = {
     "groups": ["clients", "unused"],
     "networks": ["red-web"],
     "nodes": ["web1", "web2"],
+    "links": [NAME],
+    "a": ["br-a"],
+    "b": ["br-b"],
+    "captures": ["web1:eth0"],
+    "interface": ["web1:eth0"],
     "qos": ["gold"],
     "routers": ["red"],
     "operations": ["op-1"],
@@ -64,6 +69,8 @@ KNOWN = {
     "source": ["client:eth0"],
 }
 
+WEB1 = EXAMPLES["NodeDocument"] | {"links": [{"ends": ["web1:eth0", "br-web"]}]}
+
 BODIES = {
     "apply_topology": [EXAMPLES["TopologyDocument"]],
     "plan_topology": [EXAMPLES["TopologyDocument"]],
@@ -72,7 +79,7 @@ BODIES = {
     "put_acl": [[EXAMPLES["Rule"]], []],
     "put_group": [EXAMPLES["Group"]],
     "put_node": [EXAMPLES["NodeDocument"]],
-    "plan_node": [EXAMPLES["NodeDocument"]],
+    "plan_node": [WEB1, EXAMPLES["NodeDocument"]],
     "trace_packet": [EXAMPLES["TraceRequest"]],
     "announce_address": [{"address": "192.0.2.9"}],
     "attach_nic": [EXAMPLES["NicRequest"]],
@@ -131,9 +138,10 @@ def test_every_answer_is_one_that_the_document_has(asker: Asker, operation: str)
     # Derandomized: the same calls each time, so that what fails here fails everywhere.
     @settings(
         max_examples=EXAMPLES_EACH, derandomize=True, database=None, deadline=None,
-        suppress_health_check=list(HealthCheck), phases=[Phase.generate],
+        suppress_health_check=list(HealthCheck), phases=[Phase.explicit, Phase.generate],
     )  # fmt: skip
     @given(asker.cases(operation))
+    @example(asker.plain(operation))
     def answers(made: Made) -> None:
         if CALLS[operation] != "get":
             restore(asker)
