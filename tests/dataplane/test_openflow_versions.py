@@ -29,7 +29,9 @@ def test_every_version_dumps_every_flow(bridge: tuple[Ovs, OpenFlowDriver], exam
     desired = compiled_with_ports(allocated(topology), facts)
     flows = {key: value for table in desired.flows.values() for key, value in table.items()}
     meters = {number: meter for table in desired.meters.values() for number, meter in table.items()}
+    groups = {number: group for table in desired.groups.values() for number, group in table.items()}
     assert driver.apply_meters("br0", meters, (), ()) == {}
+    assert driver.apply_groups("br0", groups, (), ()) == {}
     assert driver.apply("br0", flows, ()) == []
     for version in VERSIONS:
         dump = run("ovs-ofctl", "-O", version, "dump-flows", "br0", env=ovs.env)
