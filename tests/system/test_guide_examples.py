@@ -141,7 +141,8 @@ def apply(host: Stack, text: str) -> None:
 
 
 def failure_of(host: Stack, command: str) -> str | None:
-    _, *arguments = shlex.split(command)
+    # A file that a command writes belongs in the working directory, where the next run does not find it.
+    _, *arguments = shlex.split(command.replace(" /root/", " ./"))
     done = host.call(*arguments)
     is_verdict = done.returncode == VERDICT_CODES.get(arguments[0]) and done.stdout and not done.stderr
     if done.returncode == 0 or is_verdict:
