@@ -10,7 +10,8 @@ server_kb  The resident memory of the database server.
 data_kb    The size of a backup of the database, which is about the size of the file after a compaction.
 file_kb    The size of the database file. It grows until the server compacts it, which happens at most every
            ten minutes (ovsdb-server(1)).
-other_kb   The size of all other files in the host's state and run directories, except for the logs.
+other_kb   The size of all other files in the host's state and run directories, except for the logs and the
+           saved events. Both are rotated, and the events grow to at most 4 MiB.
 files      The number of the daemon's open files.
 threads    The number of the daemon's threads.
 
@@ -40,6 +41,7 @@ from tests.support.lab.labs import Lab
 from tests.support.soak import documents, edits, steps
 from tests.support.soak.generator import Generator
 from vswitchctl.lab.lab import API_SOCKET
+from vswitchctl.settings import EVENT_FILES
 
 HOST = "hv1"
 NAME = documents.SECOND
@@ -100,7 +102,8 @@ def sample(lab: Lab) -> dict[str, int]:
     server = int(machine.path(f"{RUN}/intent.pid").read_text())
     server_kb = re.findall(r"VmRSS:\s*(\d+)", machine.path(f"/proc/{server}/status").read_text())[0]
     backup = lab.run(HOST, "ovsdb-client", "backup", f"unix:{RUN}/intent.sock")
-    others = lab.run(HOST, "du", "-csb", "--exclude=*.log", "--exclude=*.db", "--exclude=*.tmp", STATE, RUN)
+    excluded = [f"--exclude={pattern}" for pattern in ("*.log", "*.db", "*.tmp", *EVENT_FILES)]
+    others = lab.run(HOST, "du", "-csb", *excluded, STATE, RUN)
     return {
         "daemon_kb": resident_kb(daemon),
         "server_kb": int(server_kb),
