@@ -89,7 +89,7 @@ def apply(
         if wait:
             # Flush stdout first, so that the warnings on stderr come last if both streams go to one file.
             sys.stdout.flush()
-            print_faults(client, plan.topology, has_changed=operation.generation != plan.generation)
+            print_faults(client, plan.topology, plan.generation, operation.generation)
         if within is not None:
             ask_to_confirm(client, operation, json)
 

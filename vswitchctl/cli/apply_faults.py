@@ -14,15 +14,16 @@ if TYPE_CHECKING:
 MAX_FAULTS: Final = 5
 
 
-def print_faults(client: Client, topology: str, *, has_changed: bool) -> None:
+def print_faults(client: Client, topology: str, old_generation: int, new_generation: int) -> None:
     """Print warnings about the faults of a topology and of the hosts. The exit code is not affected.
 
-    All probes run again unless the topology `has_changed`, because applying the same file
-    again often follows the repair of a fault.
+    Earlier probes count only after the edit of an existing topology. Applying the same file again, or after
+    destroying the topology, often follows the repair of a fault.
     """
+    is_edit = old_generation not in (0, new_generation)
     try:
         with client.tolerating_missing_hosts() as missing_hosts:
-            all_faults = client.faults(after_change=has_changed)
+            all_faults = client.faults(after_change=is_edit)
     except NotFound:  # Print no warnings if the daemon is too old to report network faults.
         return
     except VswitchctlError as error:

@@ -136,7 +136,7 @@ def rollback(
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
             sys.stdout.flush()  # Flush, so that the result appears before the warnings on stderr.
-            print_faults(client, name, has_changed=operation.generation != plan.generation)
+            print_faults(client, name, plan.generation, operation.generation)
 
 
 def _previous_generation(name: str, views: tuple[GenerationView, ...]) -> int:

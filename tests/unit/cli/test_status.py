@@ -153,16 +153,17 @@ def test_apply_names_the_fault_and_succeeds(broken):
     assert "'pair' is in sync, but not everything works:\n  switch is broken on hv1\n" in result.err
 
 
-def test_only_an_apply_that_changes_the_topology_accepts_earlier_probes(cli: CommandLine, api, monkeypatch):
+def test_only_an_apply_that_edits_a_topology_accepts_earlier_probes(cli: CommandLine, api, monkeypatch):
     asked = []
     monkeypatch.setattr(
         api.service.health, "views", lambda kinds, after_change: asked.append(after_change) or ()
     )
     file = cli.write_topology()
     assert cli.run("apply", "--yes", file).code == 0
-    api.service.past_documents.clear()  # The service then keeps the generation, as the daemon would.
     assert cli.run("apply", "--yes", file).code == 0
-    assert asked == [True, False]
+    api.service.past_documents["pair"].pop()  # The service then keeps the generation, as the daemon would.
+    assert cli.run("apply", "--yes", file).code == 0
+    assert asked == [False, True, False]
 
 
 @pytest.mark.parametrize("noun", [("topologies",), ("topology", "pair"), ("bridges",), ("health",)])
