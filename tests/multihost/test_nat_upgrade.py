@@ -116,6 +116,8 @@ def test_open_connections_keep_their_targets_through_an_upgrade_and_its_failover
     def upgrade(host: str) -> None:
         lab.run(host, "vswitchctl", "restart")
         until(lambda: all(map(lab.in_sync, (first, second, last))), "all hosts are in sync")
+        warnings = lab.output(first, "vswitchctl", "doctor")
+        assert (f"member {last} runs release 0.8.0" in warnings) == (host != last)
 
     with ExitStack() as stack:
         for name in ("web1", "web2"):

@@ -140,8 +140,6 @@ def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
         for number, host in enumerate(HOSTS):
             lab.run(host, "vswitchctl", "restart")
             assert versions().count("0.1.0") == 2 - number
-            warnings = lab.output("hv1", "vswitchctl", "doctor")
-            assert ("member hv3 runs release 0.1.0" in warnings) == (host != "hv3")
             assert json.loads(lab.run("hv3", "vswitchctl", "trace", "red-1", "red-3", "--json"))["delivered"]
             if number == 0:  # written by an old daemon, made by both
                 file.write_text(file.read_text().replace("description: two", "description: still two"))
