@@ -115,16 +115,16 @@ def _order_changes(
     )
 
 
+def changes_datapath(bridge: Change) -> bool:
+    return bridge.action is Action.CHANGE and bridge.observed.datapath_type != bridge.desired.datapath_type
+
+
 def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
     """Select the port removals that must run before a bridge changes its datapath type.
 
     Removing obsolete ports first keeps Open vSwitch from attaching their devices to the new datapath.
     """
-    moving = {
-        change.key
-        for change in bridges
-        if change.action is Action.CHANGE and change.observed.datapath_type != change.desired.datapath_type
-    }
+    moving = {change.key for change in bridges if changes_datapath(change)}
     return [change for change in removals if change.kind is Kind.PORT and change.key.bridge in moving]
 
 

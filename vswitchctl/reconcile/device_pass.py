@@ -17,6 +17,7 @@ from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topol
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.device_diff import (
     WiringPlan,
+    changes_datapath,
     disconnects_host,
     recreates_port_device,
     removals_before_bridging,
@@ -177,6 +178,11 @@ class DevicePass:
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
         removals = removals_before_datapath_change(plan.ovs_down, bridges)
         self._apply("bridges", self._state.ovs.apply, [*removals, *bridges])
+        if any(map(changes_datapath, self._backoff.allowed(bridges))):
+            # ovs-vswitchd recreates such a bridge (add_del_bridges in vswitchd/bridge.c). Meanwhile, its
+            # ports look as if their devices were deleted, and the OpenFlow session ends.
+            self._await_removals()
+            self._state.protection.repair()  # A device that has left the kernel datapath needs a filter.
 
     def _add_links(self, plan: WiringPlan, links: list[Change]) -> None:
         """Set up the kernel devices and namespaces, and meanwhile install the flows of new bridges."""
