@@ -196,7 +196,7 @@ def check_security_updates(members: list[Host]) -> None:
     """Update dnsmasq and a library of ovsdb-server on all members at the same time."""
     hv1 = members[0]
     client = "ip netns exec web1 busybox udhcpc -f -i eth0 -s /bin/true -T 1 -t 60 -p /run/udhcpc.pid"
-    hv1.run(f"{client} >/root/dhcp.log 2>&1 &")
+    hv1.run(f"touch /root/dhcp.log; {client} >/root/dhcp.log 2>&1 &")
 
     def count_leases() -> int:
         return hv1.path("/root/dhcp.log").read_text().count("lease of 10.1.0.11 obtained")
