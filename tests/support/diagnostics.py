@@ -26,6 +26,9 @@ Section = tuple[str, str]
 """The title and the text of one part of a report."""
 
 DAEMON_COMMAND = re.compile(rb"vswitchctl(\.cli\.main)?\0run\0")
+MAIN_FRAME = " in <module>\n"
+"""The stack of the main thread comes last. What arrives before this frame may be a mere line of the log."""
+
 OVS_WARNING = re.compile(r"^.*\|(?:WARN|ERR|EMER)\|.*", re.M)
 
 
@@ -133,7 +136,7 @@ def _dump_stacks(process: Path) -> str:
         while time.monotonic() < deadline:
             time.sleep(POLL_INTERVAL)
             addition = log.read()
-            if stacks and not addition:
+            if MAIN_FRAME in stacks and not addition:
                 break
             stacks += addition
     return stacks or "The daemon wrote no stacks. It may be stopped, or blocked in the kernel."

@@ -34,4 +34,4 @@ def test_the_log_of_a_daemon_that_has_crashed_is_shown(stack):
 def test_a_failure_keeps_the_stacks_of_a_daemon_that_the_test_has_stopped_again():
     with pytest.raises(LookupError) as failure, running():
         raise LookupError
-    assert any("reconcile/loop.py" in note for note in failure.value.__notes__)
+    assert "reconcile/loop.py" in "\n".join(failure.value.__notes__)
