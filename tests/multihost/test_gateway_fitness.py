@@ -31,6 +31,9 @@ def shared_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatSite]:
     with NatSite(tmp_path_factory.mktemp("fitness"), THREE_HOSTS, ("hv3", "hv2", "hv1")).running() as lab:
         lab.connect_router()
         lab.site.machine("provider", 101, "192.0.2.1/24", f"{SERVER}/32")
+        # A host loses packets until it knows the router's MAC address, which a health check resolves.
+        for host in lab.order:
+            lab.api(host, "/health?host=.")
         yield lab
 
 
