@@ -8,6 +8,7 @@ B.14.1).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from struct import Struct
 from types import SimpleNamespace
 from typing import Any, NamedTuple
@@ -86,59 +87,31 @@ class _Datapath:
 
 
 class _Reader(NamedTuple):
-    """An `ofctl` function, and how many numbers (of a port, a queue, a meter or a group) it takes."""
+    """Reads one kind of statistics, and takes up to `max_numbers` (of a port, a queue, a meter or a group).
 
-    function: Callable[..., Any]
+    A kind with a `filter_key` is read completely and then filtered, as only OpenFlow 1.5 can select an entry.
+    """
+
+    read: Callable[..., Any]
     max_numbers: int = 0
+    filter_key: str = ""
 
 
-_SAME_LAYOUT = {
-    "desc": _Reader(ofctl_v1_3.get_desc_stats),
-    "table": _Reader(ofctl_v1_3.get_table_stats),
-    "tablefeatures": _Reader(ofctl_v1_3.get_table_features),
-    "meter": _Reader(ofctl_v1_3.get_meter_stats, max_numbers=1),
-    "meterconfig": _Reader(ofctl_v1_3.get_meter_config, max_numbers=1),
-    "meterfeatures": _Reader(ofctl_v1_3.get_meter_features),
-    "group": _Reader(ofctl_v1_3.get_group_stats, max_numbers=1),
-    "groupfeatures": _Reader(ofctl_v1_3.get_group_features),
-    "role": _Reader(ofctl_v1_3.get_role),
-}
-"""The kinds of statistics whose layout is the same in both versions."""
-
-_WITH_PROPERTIES = {
-    "port": _Reader(ofctl_v1_4.get_port_stats, max_numbers=1),
-    "portdesc": _Reader(ofctl_v1_4.get_port_desc),
-    "queue": _Reader(ofctl_v1_4.get_queue_stats, max_numbers=2),
-    "queueconfig": _Reader(ofctl_v1_4.get_queue_desc, max_numbers=1),
-}
-"""The kinds of statistics that must be parsed as version 1.4, and then converted."""
-
-_SELECTED_AFTERWARDS = {"groupdesc": "group_id", "portdesc": "port_no"}
-"""The kinds that are read completely and then filtered by a key, as only OpenFlow 1.5 can select an entry."""
+def _read_same_layout(function: Callable[..., Any], channel: Channel, *numbers: int | None) -> Any:
+    return _Datapath(channel, ofp.OFP_VERSION).call(function, *numbers)
 
 
-def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> Any:
-    """Return what /stats/KIND has for a bridge. `numbers` selects a port, a queue, a meter or a group."""
-    functions = _SAME_LAYOUT | _WITH_PROPERTIES
-    filter_key = _SELECTED_AFTERWARDS.get(kind)
-    if kind not in functions and not filter_key:
-        known = ", ".join(sorted([*functions, "switches", "flow", "aggregateflow", "groupdesc"]))
-        raise NotFound(f"OpenFlow 1.3 has no statistics named '{kind}'", f"use one of these: {known}")
-    if len(numbers) > (1 if filter_key else functions[kind].max_numbers):
-        raise NotFound(f"the path has too many parts for /stats/{kind}", "remove the last part")
-    if kind == "groupdesc":
-        result = _describe_groups(channel)
-    else:
-        function, max_numbers = functions[kind]
-        version = ofp.OFP_VERSION if kind in _SAME_LAYOUT else VERSION
-        result = _Datapath(channel, version).call(function, *numbers[:max_numbers])
-    if kind == "queueconfig":
-        return _queues_by_port(result)
-    if kind in _WITH_PROPERTIES:
-        result = [_without_properties(entry) for entry in result]
-    if filter_key and numbers and numbers[0] is not None:
-        result = [entry for entry in result if entry[filter_key] == numbers[0]]
-    return result
+def _read_with_properties(
+    function: Callable[..., Any], channel: Channel, *numbers: int | None
+) -> list[Entry]:
+    """Parse the reply as version 1.4, and convert it."""
+    entries = _Datapath(channel, VERSION).call(function, *numbers)
+    return [_without_properties(entry) for entry in entries]
+
+
+def _read_queue_config(channel: Channel, *numbers: int | None) -> list[Entry]:
+    queues = _Datapath(channel, VERSION).call(ofctl_v1_4.get_queue_desc, *numbers)
+    return _queues_by_port(queues)
 
 
 def _describe_groups(channel: Channel) -> list[Entry]:
@@ -173,6 +146,41 @@ def _queues_by_port(queues: list[Entry]) -> list[Entry]:
         rates = [{"property": part["type"], "rate": part["rate"]} for part in queue["properties"]]
         ports.setdefault(port, []).append({"port": port, "queue_id": queue["queue_id"], "properties": rates})
     return [{"port": port, "queues": entries} for port, entries in ports.items()]
+
+
+_READERS = {
+    "desc": _Reader(partial(_read_same_layout, ofctl_v1_3.get_desc_stats)),
+    "table": _Reader(partial(_read_same_layout, ofctl_v1_3.get_table_stats)),
+    "tablefeatures": _Reader(partial(_read_same_layout, ofctl_v1_3.get_table_features)),
+    "meter": _Reader(partial(_read_same_layout, ofctl_v1_3.get_meter_stats), max_numbers=1),
+    "meterconfig": _Reader(partial(_read_same_layout, ofctl_v1_3.get_meter_config), max_numbers=1),
+    "meterfeatures": _Reader(partial(_read_same_layout, ofctl_v1_3.get_meter_features)),
+    "group": _Reader(partial(_read_same_layout, ofctl_v1_3.get_group_stats), max_numbers=1),
+    "groupdesc": _Reader(_describe_groups, max_numbers=1, filter_key="group_id"),
+    "groupfeatures": _Reader(partial(_read_same_layout, ofctl_v1_3.get_group_features)),
+    "role": _Reader(partial(_read_same_layout, ofctl_v1_3.get_role)),
+    "port": _Reader(partial(_read_with_properties, ofctl_v1_4.get_port_stats), max_numbers=1),
+    "portdesc": _Reader(
+        partial(_read_with_properties, ofctl_v1_4.get_port_desc), max_numbers=1, filter_key="port_no"
+    ),
+    "queue": _Reader(partial(_read_with_properties, ofctl_v1_4.get_queue_stats), max_numbers=2),
+    "queueconfig": _Reader(_read_queue_config, max_numbers=1),
+}
+
+
+def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> Any:
+    """Return what /stats/KIND has for a bridge. `numbers` selects a port, a queue, a meter or a group."""
+    reader = _READERS.get(kind)
+    if reader is None:
+        known = ", ".join(sorted([*_READERS, "switches", "flow", "aggregateflow"]))
+        raise NotFound(f"OpenFlow 1.3 has no statistics named '{kind}'", f"use one of these: {known}")
+    if len(numbers) > reader.max_numbers:
+        raise NotFound(f"the path has too many parts for /stats/{kind}", "remove the last part")
+    if not reader.filter_key:
+        return reader.read(channel, *numbers)
+    entries = reader.read(channel)
+    wanted = numbers[0] if numbers else None
+    return [entry for entry in entries if wanted in (None, entry[reader.filter_key])]
 
 
 class FlowSelection:
