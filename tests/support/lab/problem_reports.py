@@ -30,12 +30,12 @@ class ProblemReports:
 
     def wait_for_start(self, kind, words=()):
         """Wait for the line about the start of a problem, without any request to the daemon."""
+        what = f"{self._host} logs a problem of the kind {kind} with the words {words}"
+        return until(lambda: self._start_line(kind, words), what)
 
-        def find():
-            lines = self.lines(rf" (?:WARNING|ERROR) \S+ problem (?:began|changed) \({kind},")
-            return next((line for line in lines if all(word in line for word in words)), None)
-
-        return until(find, f"{self._host} logs a problem of the kind {kind} with the words {words}")
+    def _start_line(self, kind, words):
+        lines = self.lines(rf" (?:WARNING|ERROR) \S+ problem (?:began|changed) \({kind},")
+        return next((line for line in lines if all(word in line for word in words)), None)
 
     def wait_for_end(self, kind):
         until(
@@ -58,10 +58,22 @@ class ProblemReports:
         return until(find, f"the metrics of {self._host} have no problem")
 
     def check_start(self, kind, words=(), **labels):
-        """Check the log and the alert. The scrapes alternate, because changing labels would reset `for`."""
-        first = self.scrape_with(kind)
-        self.wait_for_start(kind, words)
-        assert_alert([first, self.scrape_with(kind)] * (LONG_ENOUGH // 2), kind=kind, **labels)
+        """Check the log and the alert. The scrapes alternate, because changing labels would reset `for`.
+
+        The earlier scrape is the last one before the log confirms the problem. A fault can have another cause
+        at its very beginning, as when one tunnel of a host times out before the others.
+        """
+        scrapes = [self.scrape_with(kind)]
+
+        def is_logged():
+            latest = self.scrape_with(kind)
+            line = self._start_line(kind, words)
+            if not line:
+                scrapes.append(latest)
+            return line
+
+        until(is_logged, f"{self._host} logs a problem of the kind {kind} with the words {words}")
+        assert_alert([scrapes[-1], self.scrape_with(kind)] * (LONG_ENOUGH // 2), kind=kind, **labels)
 
     def check_end(self, kind):
         assert_no_alert([self.clear_scrape()] * LONG_ENOUGH)
