@@ -42,6 +42,7 @@ from openflow_apps.nat.routed_ipv6 import routed_ipv6_flows
 from openflow_apps.routing.app import ANSWER_ARP, ANSWER_NEXT_HOP_ARP, ANSWER_PING, SEND_TO_ROUTER
 from openflow_apps.routing.next_hop import nat_address_learning_flow
 from vswitchctl.model.document.nat import (
+    COLLISION_RULE,
     EXHAUSTED_RULE,
     FLOATING_RULE,
     FORWARD_RULE,
@@ -85,12 +86,14 @@ from vswitchctl.pipeline.tables import (
 
 # The flow priorities in the NAT tables.
 # - `EXHAUSTED` is for new connections for which source NAT found no free port.
+# - `COLLISION` is for new connections that failed although source NAT chooses no port for their protocol.
 # - `UNTRANSLATED` is for packets that conntrack did not translate.
 # - `REPLIES` is for replies from the servers behind port forwards.
 # - `TO_OUTER` is for packets to a router's outside address.
 # - `SINGLE` is for NAT rules that match one address or port.
 # - `ANY` is for a router's remaining packets.
 EXHAUSTED = 120
+COLLISION = 115
 UNTRANSLATED = 110
 REPLIES = 110
 TO_OUTER = 100
@@ -153,9 +156,12 @@ _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_
 # Match only new connections, so that invalid packets are not counted.
 # Counting NAT failures needs the userspace datapath (conn_not_found in lib/conntrack.c).
 # The kernel drops a packet as soon as NAT fails (ovs_ct_commit in net/openvswitch/conntrack.c).
-_OUT_EXHAUSTED = Template(
-    NAT_OUT_DONE, EXHAUSTED, {ROUTER: Var("router"), f.CT_STATE: _NEW_WITHOUT_TRANSLATION}
-)
+_FAILED_CONNECTION: Match = {ROUTER: Var("router"), f.CT_STATE: _NEW_WITHOUT_TRANSLATION}
+_OUT_EXHAUSTED = [
+    Template(NAT_OUT_DONE, EXHAUSTED, {**_FAILED_CONNECTION, **IPV4, f.IP_PROTO: protocol})
+    for protocol in (f.PROTO_TCP, f.PROTO_UDP)
+]
+_OUT_COLLISION = Template(NAT_OUT_DONE, COLLISION, _FAILED_CONNECTION)
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
 _TO_NEXT_HOP = {
@@ -255,7 +261,8 @@ def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
         yield _OUT_EXISTING(cookie(router.owner, SOURCE_RULE), router=router.router, zone=router.zone)
     else:
         yield from _source_nat(router, router.pool)
-        yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=router.router)
+        yield from _fill_templates(_OUT_EXHAUSTED, cookie(router.owner, EXHAUSTED_RULE), router)
+        yield _OUT_COLLISION(cookie(router.owner, COLLISION_RULE), router=router.router)
 
 
 def _after_outbound_flows(router: SwitchNat) -> Iterator[Flow]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.fault_detectors import Detection
-from vswitchctl.model.document.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
+from vswitchctl.model.document.nat import COLLISION_RULE, EXHAUSTED_RULE, MAX_POOL, pool_range
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
@@ -64,13 +64,27 @@ class ExhaustedRouter(NamedTuple):
         )
 
 
-class ExhaustedPorts:
-    """Detects exhausted NAT ports by comparing drop counters between calls. The class is thread-safe."""
+class _Drops(NamedTuple):
+    """The packets that a router has dropped by `EXHAUSTED_RULE` and by `COLLISION_RULE`."""
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    exhausted: int = 0
+    collided: int = 0
+
+
+class ExhaustedPorts:
+    """Detects exhausted NAT ports by comparing drop counters between calls. The class is thread-safe.
+
+    A ping is also dropped if it merely collides with another one. The drops of such protocols therefore count
+    only if `is_full` confirms that the router has no room for a connection.
+    """
+
+    def __init__(
+        self, is_full: Callable[[Intent, Owner], bool], clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._is_full = is_full
         self._clock = clock
         self._lock = threading.Lock()
-        self._dropped: Mapping[Owner, int] | None = None
+        self._dropped: Mapping[Owner, _Drops] | None = None
         self._last_drop_times: dict[Owner, float] = {}
         self._pools: Mapping[Owner, str] = {}
 
@@ -87,15 +101,17 @@ class ExhaustedPorts:
         pools = {owner: router.pool for owner, router in routers.items()}
         now = self._clock()
         with self._lock:
-            self._record_new_drops(dropped, now)
+            self._record_new_drops(intent, dropped, now)
             self._forget_outdated_drops(pools, now)
             return tuple(routers[owner] for owner in sorted(self._last_drop_times))
 
-    def _record_new_drops(self, dropped: Mapping[Owner, int], now: float) -> None:
+    def _record_new_drops(self, intent: Intent, dropped: Mapping[Owner, _Drops], now: float) -> None:
         # The first call only takes a baseline, so that old drops are not reported.
         if self._dropped is not None:
-            for owner, count in dropped.items():
-                if count > self._dropped.get(owner, 0):
+            for owner, drops in dropped.items():
+                earlier = self._dropped.get(owner, _Drops())
+                has_collided = drops.collided > earlier.collided
+                if drops.exhausted > earlier.exhausted or (has_collided and self._is_full(intent, owner)):
                     self._last_drop_times[owner] = now
         self._dropped = dropped
 
@@ -115,12 +131,18 @@ class ExhaustedPorts:
             return {owner: now - moment for owner, moment in self._last_drop_times.items()}
 
 
-def _count_drops(owner: Owner, bridge_counts: Iterable[Mapping[int, tuple[int, int]]]) -> int:
-    """Add up the packets that a router has dropped on all bridges for lack of a free NAT port."""
-    drop_cookie = cookie(owner, EXHAUSTED_RULE)
+def _count_drops(owner: Owner, bridge_counts: Sequence[Mapping[int, tuple[int, int]]]) -> _Drops:
+    """Add up the packets that a router has dropped on all bridges because source NAT failed."""
+    return _Drops(
+        exhausted=_count_packets(cookie(owner, EXHAUSTED_RULE), bridge_counts),
+        collided=_count_packets(cookie(owner, COLLISION_RULE), bridge_counts),
+    )
+
+
+def _count_packets(flow_cookie: int, bridge_counts: Iterable[Mapping[int, tuple[int, int]]]) -> int:
     total = 0
     for counters in bridge_counts:
-        packets, _ = counters.get(drop_cookie, (0, 0))
+        packets, _ = counters.get(flow_cookie, (0, 0))
         total += packets
     return total
 

@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer, infrastructure_subject
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, read_zone_limits
-from vswitchctl.errors import Unreachable
+from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.features.nat.exhausted_ports import (
     ExhaustedPorts,
     ExhaustedRouter,
@@ -125,7 +125,7 @@ class NatObserver:
     def __init__(self, sources: HealthSources) -> None:
         self._sources = sources
         self._judge = NatJudge()
-        self._exhausted_ports = ExhaustedPorts()
+        self._exhausted_ports = ExhaustedPorts(self._is_full)
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         routers = list(source_nat_routers(snapshot.intent))
@@ -162,6 +162,18 @@ class NatObserver:
         """Report the routers that drop new connections, and record when each drop was noticed."""
         names = self._sources.read_names()
         return report_exhaustion(self._read_drops(names.intent, names.bridges))
+
+    def _is_full(self, intent: Intent, router: Owner) -> bool:
+        """Check whether the userspace datapath has no room for another connection of a router."""
+        zone = intent[router.topology].zones.get(router.entity)
+        limits = ZoneLimits("netdev", self._sources.appctl)
+        try:
+            counts = [ZoneCount(used=limits.total(), most=limits.table())]
+            if zone is not None:
+                counts += limits.read([zone]).values()
+        except UserError:  # The host has no userspace datapath.
+            return False
+        return any(count.full for count in counts)
 
     def _read_drops(self, intent: Intent, bridges: Iterable[str]) -> tuple[ExhaustedRouter, ...]:
         """Read the drop counters of the bridges, and return the routers that are out of NAT ports.

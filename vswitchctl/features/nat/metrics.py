@@ -10,6 +10,7 @@ from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants
 from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
 from vswitchctl.model.document.nat import (
+    COLLISION_RULE,
     EXHAUSTED_RULE,
     FLOATING_RULE,
     FORWARD_RULE,
@@ -61,7 +62,7 @@ def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
     for bridge_counts in counts.values():
         for flow_cookie, (packets, byte_count) in bridge_counts.rules.items():
             kind = next((kind for first, kind in _KINDS if rule_number(flow_cookie) >= first), None)
-            if kind is not None and rule_number(flow_cookie) != INSIDE_SOURCE_RULE:
+            if kind is not None and rule_number(flow_cookie) not in (INSIDE_SOURCE_RULE, COLLISION_RULE):
                 key = without_rule(flow_cookie), kind
                 total_packets, total_bytes = sums[key]
                 sums[key] = total_packets + packets, total_bytes + byte_count

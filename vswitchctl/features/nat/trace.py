@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.model.document.nat import (
+    COLLISION_RULE,
     EXHAUSTED_RULE,
     FLOATING_RULE,
     FORWARD_RULE,
@@ -87,6 +88,11 @@ def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int)
         return f"{router} has no NAT connection and no port forward that matches the packet"
     if rule == EXHAUSTED_RULE:
         return f"{router} has no free NAT port for the packet, or has reached its connection limit"
+    if rule == COLLISION_RULE:
+        return (
+            f"{router} cannot tell the packet from another connection to the same destination, or has "
+            "reached its connection limit"
+        )
     return f"{router} has no outside address to use as the packet's NAT source address"
 
 

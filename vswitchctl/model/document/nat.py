@@ -234,6 +234,12 @@ EXHAUSTED_RULE = SOURCE_RULE + 1
 INSIDE_SOURCE_RULE = SOURCE_RULE + 2
 """This cookie value marks the flows that drop external packets with a spoofed internal source."""
 
+COLLISION_RULE = SOURCE_RULE + 3
+"""This cookie value marks the flow that drops a new connection, other than TCP or UDP, if source NAT fails.
+
+Such a drop usually means that a single other connection has the same addresses, and not that the NAT is full.
+"""
+
 
 def rule_path(rule: int) -> str:
     """Convert the rule number in a flow's cookie to a path in the router's configuration.

@@ -15,7 +15,13 @@ from vswitchctl.features.nat.exhausted_ports import (
     report_exhaustion,
 )
 from vswitchctl.features.nat.metrics import sum_by_router
-from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.document.nat import (
+    COLLISION_RULE,
+    EXHAUSTED_RULE,
+    FLOATING_RULE,
+    FORWARD_RULE,
+    SOURCE_RULE,
+)
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.events import EventKind
@@ -35,6 +41,7 @@ def test_packets_count_for_the_kind_of_their_rule_on_all_bridges() -> None:
             cookie(EDGE, FORWARD_RULE + 2): (3, 30),
             cookie(EDGE, SOURCE_RULE): (4, 40),
             cookie(EDGE, EXHAUSTED_RULE): (5, 50),
+            cookie(EDGE, COLLISION_RULE): (99, 99),
         }
     )
     found = {one.kind: one[-2:] for one in sum_by_router(INTENT, {"a": one, "b": one})}
@@ -43,7 +50,7 @@ def test_packets_count_for_the_kind_of_their_rule_on_all_bridges() -> None:
 
 def test_exhausted_ports_are_an_event_when_they_begin() -> None:
     clock = [0.0]
-    ports, journal = ExhaustedPorts(lambda: clock[0]), Journal()
+    ports, journal = ExhaustedPorts(lambda *_: False, lambda: clock[0]), Journal()
     dropped = iter([7, 7, 9, 12, 12, 12])  # 7 of them before this daemon started
     seen: list[tuple[ExhaustedRouter, ...]] = []
 

@@ -167,7 +167,7 @@ def test_a_nat_is_full_for_as_long_as_the_cause_of_its_drops_remains(history):
 
 
 def test_a_larger_pool_discards_the_drops_of_the_former_pool():
-    ports, owner = ExhaustedPorts(lambda: 0.0), Owner("pool", "routers/edge")
+    ports, owner = ExhaustedPorts(lambda *_: False, lambda: 0.0), Owner("pool", "routers/edge")
 
     def drop_ages(text, drops):
         ports(
