@@ -8,7 +8,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
 
-from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import address_range, bounds
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
@@ -98,7 +98,7 @@ class Forward(BaseModel):
     )
     to: Annotated[tuple[str, ...], ONE_OR_MANY] = key(
         min_length=1,
-        since=releases.JOINED_VMS,
+        since="0.3.0",
         since_if=names_joined_vm,
         schema=patterns.TEXT,
         examples=["web1:80", ["web1", "web2"]],
