@@ -294,7 +294,7 @@ def test_a_bridge_keeps_its_mtu_whatever_its_ports_have(host: Host, bridge_mtu: 
 
 def test_a_link_between_two_namespaces(host: Host) -> None:
     first, second = sorted((host.namespace(), host.namespace()))
-    key = host.link("x", second, "10.1.0.2/24")
+    key = host.link(f"{first}:eth0", second, "10.1.0.2/24")
     veth = host.wanted.veths[key]
     end = replace(veth.b, namespace=first, mac="02:00:00:00:01:01", addresses=frozenset({"10.1.0.1/24"}))
     host.wanted.veths[key] = replace(veth, a=end)

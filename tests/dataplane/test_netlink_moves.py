@@ -107,6 +107,8 @@ def test_things_change_hands_and_stay(host: Host, web: str) -> None:
     assert host.links(web)["lo"]["ifalias"] == host.links()["lan0"]["ifalias"] == owner.alias
     after = host.links()["lan0"]["ifindex"], host.links(web)["lo"]["ifindex"], host.links()["web"]["ifindex"]
     assert after == before
+    host.restart()
+    assert not host.plan()
 
 
 def test_a_pair_between_two_bridges(host: Host) -> None:
@@ -159,10 +161,10 @@ def test_a_link_goes_while_a_process_keeps_its_namespace(host: Host, web: str) -
 
 def test_what_is_another_s_by_now_is_neither_changed_nor_removed(host: Host, web: str) -> None:
     removals, again = everything(host, remove=True), everything(host)
-    for name in ("lan0", "web"):
-        host.ip("link", "set", name, "alias", "theirs now")
-    for name in ("lo", "eth0"):
-        run("ip", "-n", web, "link", "set", name, "alias", "theirs now")
+    host.ip("link", "set", "lan0", "alias", "theirs now")
+    host.ip("link", "delete", "web")
+    run("sh", "-ec", f"ip netns delete {web}; ip netns add {web}")
+    host.ip("link", "add", "web", "type", "veth", "peer", "name", "eth0", "netns", web)
     host.ip("link", "set", "lan0", "mtu", "1400")
     taken = {failure.change.name: failure.message for failure in host.driver.apply(again)}
     assert {"lan0", web, of(host, "web").owner.text} <= taken.keys()

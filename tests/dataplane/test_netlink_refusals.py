@@ -77,15 +77,50 @@ def test_a_pair_of_theirs_with_the_same_numbers_is_not_taken_for_ours(host: Host
     assert "x" in host.links(far)
 
 
-def test_a_namespace_without_its_mark_is_anothers_until_it_has_it_again(host: Host, web: str) -> None:
-    run("ip", "-n", web, "link", "set", "lo", "alias", "")
-    host.driver.read()
-    assert host.driver.read().namespaces[web] is None
-    said = host.refusals()
-    assert "not managed by vswitchctl" in said[web]
-    run("ip", "-n", web, "link", "set", "lo", "alias", host.owner(f"nodes/{web}").alias)
-    until(lambda: not host.try_once(), "the namespace is ours again")
+@pytest.mark.parametrize("alias", ["", "vswitchctl:other/nodes/victim"])
+def test_a_program_cannot_change_the_owner_of_its_namespace(host: Host, web: str, alias: str) -> None:
+    run("ip", "-n", web, "link", "set", "lo", "alias", alias)
+    assert not host.plan()
+    host.restart()
+    assert not host.plan()
+    host.clear()
     host.reconcile()
+    assert not (NETNS / web).exists()
+
+
+def test_a_program_cannot_mark_a_device_as_part_of_another_link(host: Host, web: str) -> None:
+    key = host.link("victim", host.namespace(), "10.1.0.12/24")
+    host.reconcile()
+    run("ip", "-n", web, "link", "add", "x0", "type", "veth", "peer", "name", "x1")
+    run("ip", "-n", web, "link", "set", "x0", "alias", f"vswitchctl:{key}")
+    run("ip", "-n", web, "link", "set", "x1", "alias", f"vswitchctl:other/links/br0--{web}:eth0")
+    run("ip", "-n", web, "tuntap", "add", "tun0", "mode", "tun")
+    run("ip", "-n", web, "link", "set", "tun0", "alias", "vswitchctl:other/nodes/vpn")
+    assert not host.plan()
+    host.restart()
+    assert not host.plan()
+
+
+def test_a_namespace_that_is_mounted_on_a_leftover_file_is_not_ours(host: Host, web: str) -> None:
+    host.driver.close()
+    run("ip", "netns", "add", theirs := unique(NAMES))
+    host.ip("netns", "set", theirs, "auto")
+    run("umount", str(NETNS / web))
+    run("mount", "--bind", str(NETNS / theirs), str(NETNS / web))
+    host.restart()
+    assert host.driver.read().namespaces[web] is None
+
+
+def test_a_namespace_of_an_earlier_release_stays_ours(host: Host) -> None:
+    name = host.namespace()
+    (NETNS / name).write_text(f"{host.owner(f'nodes/{name}').alias} {host.host.path.stat().st_ino}")
+    run("unshare", f"--net={NETNS / name}", "ip", "link", "set", "lo", "up")
+    host.ip("netns", "set", name, "auto")
+    host.restart()
+    assert not host.plan()
+    host.clear()
+    host.reconcile()
+    assert not (NETNS / name).exists()
 
 
 def test_a_namespace_mounted_over_is_anothers_until_it_is_uncovered(host: Host, web: str) -> None:

@@ -27,7 +27,7 @@ EVENTS: dict[str, Callable[[Host, str], object]] = {
     "inner mtu": lambda h, n: run("ip", "-n", n, "link", "set", "eth0", "mtu", "1400"),
     "address": lambda h, n: run("ip", "-n", n, "addr", "flush", "dev", "eth0"),
     "route": lambda h, n: run("ip", "-n", n, "route", "del", "10.8.0.0/16"),
-    "loopback's alias": lambda h, n: run("ip", "-n", n, "link", "set", "lo", "alias", ""),
+    "loopback down": lambda h, n: run("ip", "-n", n, "link", "set", "lo", "down"),
     "namespace added": lambda h, n: run("ip", "netns", "add", unique(NAMES)),
     "namespace deleted": lambda h, n: run("ip", "netns", "del", n),
     "namespace unmounted": lambda h, n: run("umount", str(NETNS / n)),

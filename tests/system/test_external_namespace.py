@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -159,3 +160,89 @@ def test_the_devices_and_routes_of_the_other_program_stay(stack: Stack, file: Pa
         assert ask("client", BOX, 80) == "question"
     stack.cli("destroy", "joined", "--yes")
     assert "default via 192.0.2.1 dev eth0" in run("ip", "-n", "box", "route")
+
+
+OTHER = """
+name: other
+networks: {lan: {subnets: 10.2.0.0/24, dhcp: true}}
+nodes:
+  br1: {kind: bridge}
+  victim: {kind: namespace, bridge: br1, interfaces: {eth0: {network: lan, ip: 10.2.0.11/24}}}
+"""
+
+
+def alias_of(namespace: str, device: str) -> str:
+    (link,) = json.loads(run("ip", "-n", namespace, "-j", "link", "show", device))
+    return link["ifalias"]
+
+
+def restart(stack: Stack, *topologies: str) -> None:
+    stack.kill_daemon()
+    stack.cli("up")
+    until(lambda: all(map(stack.in_sync, topologies)), "the topologies are in sync")
+
+
+def test_marks_that_a_container_writes_have_no_effect(stack: Stack, file: Path) -> None:
+    other = file.with_name("other.yaml")
+    other.write_text(OTHER)
+    stack.apply(other)
+    run("ip", "netns", "add", "box")
+    stack.apply(file)
+    for command in (
+        "link add x0 up type veth peer name x1",
+        "link set x1 up",
+        f"link set x0 alias {alias_of('victim', 'eth0')}",
+        "address add 192.0.2.2/24 dev x0",
+        "route add 198.51.100.0/24 via 192.0.2.1 proto 118",
+        f"link set lo alias {alias_of('victim', 'lo')}",
+        "link set eth0 down",
+    ):
+        run("ip", "-n", "box", *command.split())
+
+    def assert_untouched() -> None:
+        assert "198.51.100.0/24 via 192.0.2.1 dev x0" in run("ip", "-n", "box", "route")
+        assert alias_of("box", "lo") == alias_of("victim", "lo")
+
+    assert_filtered(stack)
+    assert_untouched()
+    restart(stack, "joined", "other")
+    assert_untouched()
+    stack.cli("destroy", "joined", "--yes")
+    assert_untouched()
+    restart(stack, "other")
+    assert_untouched()
+    stack.apply(file)
+    assert_filtered(stack)
+
+
+def test_a_renamed_interface_is_replaced(stack: Stack, file: Path) -> None:
+    run("ip", "netns", "add", "box")
+    stack.apply(file)
+    for change in ("name mine", "name mine alias mine"):
+        run("ip", "-n", "box", "link", "set", "eth0", "down", *change.split())
+        assert_filtered(stack)
+        assert "mine" not in run("ip", "-n", "box", "link")
+
+
+def test_a_repair_that_has_failed_starts_afresh(stack: Stack, file: Path) -> None:
+    site = SITE.replace("10.1.0.0/24", "[10.1.0.0/24, 'fd00::/64']")
+    file.write_text(site.replace("10.1.0.11/24", "[10.1.0.11/24, 'fd00::11/64']"))
+    run("ip", "netns", "add", "box")
+    stack.apply(file)
+    refusal = "the kernel refused address fd00::11/64"
+    run("ip", "netns", "exec", "box", "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
+    # From now on, the link is retried at other times than its namespace.
+    until(lambda: stack.log().count(refusal) >= 3, "the repair fails repeatedly")
+    run("ip", "-n", "box", "link", "delete", "eth0")
+    assert_filtered(stack)
+
+
+def test_a_second_name_of_a_dhcp_namespace_stays(stack: Stack, file: Path) -> None:
+    file.write_text(OTHER)
+    stack.apply(file)
+    (service,) = NAME.parent.glob("dhcplan-*")
+    run("sh", "-ec", f"touch {NAME}; mount --bind {service} {NAME}")
+    restart(stack, "other")
+    assert NAME.samefile(service)
+    stack.cli("destroy", "other", "--yes")
+    assert NAME.exists() and not service.exists()

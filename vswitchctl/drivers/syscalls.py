@@ -24,7 +24,11 @@ HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPI
 # The numbers on all architectures but Alpha and MIPS (include/uapi/asm-generic/unistd.h). glibc has functions
 # for these calls only since version 2.36.
 _SYS_PIDFD_SEND_SIGNAL = 424
+_SYS_OPEN_TREE = 428
 _SYS_PIDFD_OPEN = 434
+
+_AT_FDCWD = -100  # From linux/fcntl.h.
+_OPEN_TREE_CLONE = 1  # From linux/mount.h.
 
 _NO_FLAGS = 0
 _NO_SIGINFO = 0
@@ -58,6 +62,20 @@ def mount(source: str, target: str, kind: str = "none", options: str = "", *, fl
     """Mount a file system, create a bind mount or change an existing mount, depending on `flags`."""
     result = LIBC.mount(source.encode(), target.encode(), kind.encode(), flags, options.encode())
     check_result(result, f"mount {target}")
+
+
+def open_without_mounts(directory: str) -> int:
+    """Return a descriptor of a directory in which no mount hides a file.
+
+    The descriptor holds a private bind mount that is not recursive, and ends with it (see open_tree(2)).
+    """
+    result = LIBC.syscall(
+        ctypes.c_long(_SYS_OPEN_TREE),
+        ctypes.c_long(_AT_FDCWD),
+        os.fsencode(directory),
+        ctypes.c_long(_OPEN_TREE_CLONE | os.O_CLOEXEC),
+    )
+    return check_result(result, f"open_tree {directory}")
 
 
 def pidfd_open(pid: int) -> int:

@@ -40,10 +40,12 @@ def contents(*links: Link, **fields: object) -> Contents:
     )
 
 
-LO = link(LO_INDEX, "lo", alias=NODE.alias)
+LO = link(LO_INDEX, "lo")
 OUTER = link(5, "v-1", "veth", alias=LINK.alias, peer=2, peer_nsid=7)
 INNER = link(2, "eth0", "veth", alias=LINK.alias, peer=5, peer_nsid=0)
-INSIDE = contents(LO, INNER, nsid=7, addresses={2: frozenset({"10.1.0.1/24"})}, unchecksummed=frozenset({2}))
+INSIDE = contents(
+    LO, INNER, owner=NODE, nsid=7, addresses={2: frozenset({"10.1.0.1/24"})}, unchecksummed=frozenset({2})
+)
 
 
 def test_a_whole_pair() -> None:
@@ -123,7 +125,7 @@ def link_event(index: int, name: str, family: int = 0) -> bytes:
     ("kind", "body", "expected"),
     [
         pytest.param(rtnl.RTM_NEWLINK, link_event(5, "v-1"), True, id="ours"),
-        pytest.param(rtnl.RTM_NEWLINK, link_event(1, "lo"), True, id="the mark of the namespace"),
+        pytest.param(rtnl.RTM_NEWLINK, link_event(1, "lo"), True, id="the loopback device"),
         pytest.param(rtnl.RTM_NEWLINK, link_event(8, "theirs"), False, id="theirs"),
         pytest.param(rtnl.RTM_NEWLINK, link_event(8, "renamed"), True, id="a name is free, one is taken"),
         pytest.param(rtnl.RTM_NEWLINK, link_event(9, "new"), True, id="a name is taken"),

@@ -14,6 +14,7 @@ from vswitchctl.drivers.netlink.message import NLMSG_DONE, NLMSG_ERROR, dump
 from vswitchctl.drivers.netlink.parse import messages, parse_error
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.state.owner import Owner
 from vswitchctl.runtime.time_scale import scaled
 
 # These socket options are described in netlink(7).
@@ -73,13 +74,16 @@ class Channel:
 
     One socket sends requests, and a second socket receives events. The attribute `identity` holds the
     namespace's inode number and ctime, so that the driver can detect a recreated namespace. The attribute
-    `nsid` is the namespace's ID as seen from the root namespace.
+    `nsid` is the namespace's ID as seen from the root namespace. `owner` is the object for which this daemon
+    has created the namespace, and `external` is the node that has joined another program's namespace.
 
     `groups` is the bit mask of the events to receive, or 0 for no events.
     """
 
     nsid: int | None = None
     identity: tuple[int, int] = (0, 0)  # The driver sets this for a named namespace.
+    owner: Owner | None = None
+    external: Owner | None = None
 
     def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
         self.events = _open_socket(groups, protocol)

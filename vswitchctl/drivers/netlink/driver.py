@@ -8,6 +8,7 @@ import os
 import threading
 import time
 from collections.abc import Callable, Collection, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import chain
 
@@ -17,13 +18,13 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.device_usage import device_uses
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
-from vswitchctl.drivers.netlink.external_namespaces import as_external
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
 from vswitchctl.drivers.netlink.ingress_filter import (
     FILTER_EVENTS,
     changed_device,
 )
+from vswitchctl.drivers.netlink.inner_marks import find_external_node
 from vswitchctl.drivers.netlink.link_events import is_relevant_event, outdates_cache
 from vswitchctl.drivers.netlink.message import get_nsid
 from vswitchctl.drivers.netlink.parse import parse_ingress_index, parse_link_header, parse_nsid
@@ -33,11 +34,10 @@ from vswitchctl.drivers.netlink.remover import Remover
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.drivers.netns import NETNS_DIR, open_namespace, run_in_thread
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
-from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink, Owner
+from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink
 from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
@@ -77,8 +77,8 @@ _NamedNamespaces = dict[str, tuple[int, int] | None]
 class NetlinkDriver:
     """Reads and changes the host's network devices and named network namespaces through netlink.
 
-    The driver tags each of its devices in the interface alias. To tag a namespace, it tags the loopback
-    device.
+    The driver tags each of its devices in the interface alias. The tag of a namespace is in its file in
+    /run/netns, where the programs inside cannot reach it.
 
     Several daemons may share /run/netns. Each daemon assigns an ID (nsid) to the namespaces that it creates,
     and ignores namespaces for which it sees no ID.
@@ -462,7 +462,7 @@ class NetlinkDriver:
                 refreshed = self._read_links(links)
                 if not refreshed:
                     dirty.add(ROOT)
-            # Sorting puts the root namespace first, against which external namespaces are checked.
+            # Sorting puts the root namespace first, against which the tags in the others are checked.
             for name in sorted(dirty & self._host.channels.keys()):
                 self._read(name)
         except BaseException:
@@ -481,27 +481,23 @@ class NetlinkDriver:
 
     def _read(self, name: str) -> None:
         channel = self._host.channels[name]
-        contents = read_contents(channel, name)
-        is_ours = name == ROOT or (
-            contents.owner is not None and not self._is_second_name(name, contents.owner)
-        )
-        if is_ours:
+        if name == ROOT:
+            self._host.contents[ROOT] = read_contents(channel, ROOT, root=None)
+            return
+        root = self._host.contents[ROOT]
+        contents = read_contents(channel, name, root)
+        if channel.owner is not None:
             self._host.contents[name] = contents
             return
-        contents = as_external(name, contents, self._host.contents[ROOT])
-        if contents.external is not None:
+        if channel.external is None:
+            channel.external = find_external_node(contents.by_index.values(), name, channel, root)
+        if channel.external is not None:
             # A node uses this namespace, so it stays open. It has no owner, as it is another program's.
-            self._host.contents[name] = contents
+            self._host.contents[name] = replace(contents, external=channel.external)
             self._host.names[name] = None
         else:
             self._record_as_foreign(name, channel.identity)
             self._forget(name)
-
-    def _is_second_name(self, name: str, owner: Owner) -> bool:
-        """Check whether another program has given this name to the namespace of a node."""
-        node = Section.NODES.name_of(owner.entity)
-        first = self._host.channels.get(node) if node and node != name else None
-        return first is not None and first.identity == self._host.channels[name].identity
 
     def _record_as_foreign(self, name: str, identity: tuple[int, int]) -> None:
         self._foreign[name] = identity
@@ -553,7 +549,7 @@ class NetlinkDriver:
         self._host.names.update(dict.fromkeys((*self._foreign, *self._refusal_reasons, *external)))
         unmounted = [name for name, identity in named.items() if identity is None]
         for name in unmounted:
-            owner = self._host.marked(name)
+            owner = self._host.marked(name, identity=None)
             if owner is not None:
                 self._host.names[name] = owner
 
@@ -572,6 +568,10 @@ class NetlinkDriver:
             if channel is None:
                 self._record_as_foreign(name, identity)
                 continue
+            with ExitStack() as on_failure:
+                on_failure.callback(channel.close)
+                channel.owner = self._host.marked(name, identity)
+                on_failure.pop_all()
             channel.identity = identity
             self._host.channels[name] = channel
             self._register(name)

@@ -9,6 +9,7 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import EXIT, LO_INDEX
 from vswitchctl.drivers.netlink.parse import Link
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, parse_alias
 from vswitchctl.runtime.differences import replaced_keys
 
@@ -24,6 +25,7 @@ class Contents:
       been read again.
     - `global_addresses` has the root namespace's global IP addresses that are not on a host port.
     - `added_addresses` is the subset of `global_addresses` that vswitchctl added.
+    - `owner` is the object, such as a node, for which this daemon has created the namespace.
     - `external` is the node of a namespace that belongs to another program.
     """
 
@@ -38,16 +40,8 @@ class Contents:
     global_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     added_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     root: bool = False
+    owner: Owner | None = None
     external: Owner | None = None
-
-    @property
-    def owner(self) -> Owner | None:
-        """Return the topology object, such as a node, for which the namespace was created.
-
-        The object's name is stored in the alias of the loopback device.
-        """
-        loopback = self.by_index.get(LO_INDEX)
-        return parse_alias(loopback.alias) if loopback is not None else None
 
     @property
     def loopback_up(self) -> bool:
@@ -106,22 +100,25 @@ class HostNamespaces:
         contents = self.contents.get(namespace)
         return contents.links.get(name) if contents is not None else None
 
-    def mark(self, owner: Owner) -> str:
-        """Return the ownership tag that this daemon writes into its files in /run/netns.
+    def mark(self, owner: Owner, identity: tuple[int, int]) -> kernel.Mark:
+        """Return the ownership tag that this daemon writes into the file of a namespace in /run/netns."""
+        return kernel.Mark.of(owner.alias, identity, self.inode)
 
-        The tag has two parts. The first names the owner, such as a topology node. The second is the inode
-        number of the daemon's network namespace, which identifies the daemon.
+    def marked(self, name: str, identity: tuple[int, int] | None) -> Owner | None:
+        """Read the owner from a file in /run/netns, or return None unless this daemon has created the file.
+
+        `identity` is the namespace that is mounted on the file. A crash can leave the file without one.
+        Raises ApplyError.
         """
-        return f"{owner.alias} {self.inode}"
-
-    def marked(self, name: str) -> Owner | None:
-        """Read the owner, such as a topology node, from a leftover file in /run/netns.
-
-        A crash can leave a file there without a mounted namespace. Return None unless the file is a leftover
-        of this daemon.
-        """
-        alias, _, inode = kernel.read_mark(name).rpartition(" ")
-        return parse_alias(alias) if inode == str(self.inode) else None
+        try:
+            mark = kernel.read_mark(name)
+        except OSError as error:
+            raise ApplyError(f"cannot read the owner of namespace '{name}': {error.strerror}") from error
+        if mark is None or mark.daemon != str(self.inode):
+            return None
+        if identity is not None and not mark.is_about(identity):
+            return None
+        return parse_alias(mark.alias)
 
     def is_foreign(self, name: str) -> bool:
         """Return whether the named namespace exists but is not managed by this daemon."""

@@ -15,6 +15,7 @@ import stat
 import struct
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple, TextIO, cast
 
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.drivers.syscalls import (
@@ -24,13 +25,14 @@ from vswitchctl.drivers.syscalls import (
     MS_SHARED,
     check_result,
     mount,
+    open_without_mounts,
 )
 
 MAX_MARK_LENGTH = 512
 """The maximum number of characters to read from a file in /run/netns.
 
 The limit leaves enough room for vswitchctl's ownership tag. That tag consists of an interface alias of up to
-255 characters (IFALIASZ) and an inode number.
+255 characters (IFALIASZ) and three numbers.
 """
 
 MNT_DETACH = 2
@@ -130,53 +132,96 @@ def linked_namespaces() -> list[str]:
     return [entry.name for entry in os.scandir(NETNS_DIR) if entry.is_symlink()]
 
 
-def identity(name: str) -> tuple[int, int]:
-    """Return the inode number and ctime that identify a named namespace. Raises OSError."""
-    status = (NETNS_DIR / name).stat()
+def identity(descriptor: int) -> tuple[int, int]:
+    """Return the inode number and ctime that identify an open namespace."""
+    status = os.fstat(descriptor)
     return status.st_ino, status.st_ctime_ns
 
 
-def read_mark(name: str) -> str:
-    """Read the ownership tag from a file in /run/netns, or return '' if there is no readable tag.
+class Mark(NamedTuple):
+    """The ownership tag in a file of /run/netns, which ip-netns(8) would leave empty.
 
-    vswitchctl writes a tag into each namespace file that it creates, whereas ip-netns(8) leaves the file
-    empty. Mounting a namespace on the file hides the tag.
+    - `alias` names the owner, such as a topology node.
+    - `namespace` identifies the namespace that was mounted on the file. Releases up to 0.10.0 omitted it.
+    - `daemon` is the inode number of the daemon's own network namespace.
     """
+
+    alias: str
+    namespace: str
+    daemon: str
+
+    @classmethod
+    def of(cls, alias: str, identity: tuple[int, int], daemon: int) -> Mark:
+        return cls(alias, _format_identity(identity), str(daemon))
+
+    @property
+    def text(self) -> str:
+        return f"{self.alias}\n{self.namespace} {self.daemon}"
+
+    def is_about(self, identity: tuple[int, int]) -> bool:
+        """Check that no other namespace has been mounted on the file since the tag was written."""
+        return self.namespace in ("", _format_identity(identity))
+
+
+def _format_identity(identity: tuple[int, int]) -> str:
+    inode, ctime = identity
+    return f"{inode}-{ctime}"
+
+
+@contextlib.contextmanager
+def _open_under_mount(name: str, mode: str) -> Iterator[TextIO]:
+    """Open the file in /run/netns itself, instead of the namespace that is mounted on it."""
+    directory = open_without_mounts(str(NETNS_DIR))
     try:
-        with (NETNS_DIR / name).open(errors="replace") as file:
-            return file.read(MAX_MARK_LENGTH)
-    except OSError:
-        return ""
+        path = Path(f"/proc/self/fd/{directory}", name)
+        with cast(TextIO, path.open(mode, errors="replace")) as file:
+            yield file
+    finally:
+        os.close(directory)
 
 
-def name_namespace(name: str, mark: str) -> None:
-    """Name the calling thread's network namespace by mounting it on a file in /run/netns.
+def read_mark(name: str) -> Mark | None:
+    """Read the ownership tag of a file in /run/netns. Return None if the file is empty or missing."""
+    try:
+        with _open_under_mount(name, "r") as file:
+            text = file.read(MAX_MARK_LENGTH).rstrip()
+    except FileNotFoundError:
+        return None
+    if not text:
+        return None
+    subject, _, daemon = text.rpartition(" ")
+    alias, _, namespace = subject.partition("\n")
+    return Mark(alias, namespace, daemon)
 
-    `mark` is an ownership tag. It is written into the file, so that the daemon can recognize the file after a
-    crash. Raises FileExistsError if the name is in use.
+
+def replace_mark(name: str, mark: Mark) -> None:
+    """Change the ownership tag of a file in /run/netns."""
+    with _open_under_mount(name, "r+") as file:
+        # One write covers the former tag, because a crash after a truncation would leave no tag at all.
+        file.write(mark.text.ljust(MAX_MARK_LENGTH))
+
+
+def name_namespace(name: str, mark: Mark) -> None:
+    """Name the calling thread's network namespace by mounting it on a file in /run/netns that holds `mark`.
+
+    Raises FileExistsError if the name is in use.
     """
     path = NETNS_DIR / name
     try:
-        _create_marked_file(path, mark)
+        _create_marked_file(path, mark.text)
     except FileExistsError:
         old_mark = read_mark(name)
         is_mounted = named_namespaces().get(name) is not None
-        is_from_other_daemon = bool(old_mark) and _host_of(old_mark) != _host_of(mark)
+        is_from_other_daemon = old_mark is not None and old_mark.daemon != mark.daemon
         if is_mounted or is_from_other_daemon:
             raise
         # Reuse the existing file. It is left over from a crash, and no namespace is mounted on it.
-        path.write_text(mark)
+        path.write_text(mark.text)
     try:
         mount("/proc/thread-self/ns/net", str(path), flags=MS_BIND)
     except OSError:
         path.unlink(missing_ok=True)
         raise
-
-
-def _host_of(mark: str) -> str:
-    """Extract the host identifier from the ownership tag of a network namespace."""
-    _, _, host = mark.rpartition(" ")
-    return host
 
 
 def _create_marked_file(path: Path, mark: str) -> None:

@@ -11,7 +11,7 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
@@ -266,16 +266,19 @@ def is_foreign_route(body: bytes) -> bool:
     return protocol != ROUTE_PROTOCOL
 
 
-def parse_route(body: bytes) -> RouteSpec | None:
+def parse_route(body: bytes, devices: Container[int] | None = None) -> RouteSpec | None:
     """Decode a route that vswitchctl has added to the main table. Return None for other routes.
 
     Cached copies of a route (RTM_F_CLONED) are ignored too. The kernel creates such copies, for example to
-    store an IPv6 path MTU.
+    store an IPv6 path MTU. If `devices` is given, a route counts only if it uses one of these ifindexes.
     """
     family, length, _, _, table, protocol, _, _, flags = ROUTE.unpack_from(body)
     if protocol != ROUTE_PROTOCOL or table != RT_TABLE_MAIN or flags & RTM_F_CLONED:
         return None
     fields = attributes(body, ROUTE.size)
+    device = int.from_bytes(fields.get(RTA["RTA_OIF"], b""), sys.byteorder)
+    if devices is not None and device not in devices:
+        return None
     gateway = fields.get(RTA["RTA_GATEWAY"])
     zero_address = bytes(4 if family == socket.AF_INET else 16)
     target = ip_address(fields.get(RTA["RTA_DST"], zero_address))

@@ -13,6 +13,7 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.inner_marks import without_false_tag
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, get_link
 from vswitchctl.drivers.netlink.parse import (
     TAP,
@@ -47,10 +48,16 @@ from vswitchctl.runtime.differences import replaced_keys
 from vswitchctl.runtime.memo import function_cache
 
 
-def read_contents(channel: Channel, namespace: str) -> Contents:
-    """Read the devices of a network namespace, with the addresses and routes relevant to vswitchctl."""
-    by_index = {link.index: link for link in map(parse_link, channel.dump(rtnl.RTM_GETLINK))}
-    is_root = namespace == ROOT
+def read_contents(channel: Channel, namespace: str, root: Contents | None) -> Contents:
+    """Read the devices of a network namespace, with the addresses and routes relevant to vswitchctl.
+
+    The tags in a named namespace are checked against `root`, which is None for the root namespace itself.
+    """
+    is_root = root is None
+    links = [parse_link(body) for body in channel.dump(rtnl.RTM_GETLINK)]
+    if root is not None:
+        links = [without_false_tag(link, namespace, channel, root) for link in links]
+    by_index = {link.index: link for link in links}
     our_veths = [link for link in by_index.values() if link.kind == "veth" and link.owner is not None]
     has_tun = not is_root and any(link.tun and link.marked for link in by_index.values())
     needs_addresses = is_root or has_tun or bool(our_veths)
@@ -62,7 +69,10 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
     # Skip the host's routing table, which may be huge, unless vswitchctl added an address to the host.
     skips_routes = is_root and not own_addresses
     route_dump = [] if skips_routes else channel.dump(rtnl.RTM_GETROUTE)
-    routes = map(parse_route, route_dump)
+    # Another program can give its own routes our protocol number, so there the device must be ours too.
+    is_foreign = not is_root and channel.owner is None
+    route_devices = {link.index for link in our_veths} if is_foreign else None
+    routes = (parse_route(body, route_devices) for body in route_dump)
     return Contents(
         links={link.name: link for link in by_index.values()},
         addresses=_by_index(marked_addresses(address_dump)),
@@ -74,6 +84,8 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         global_addresses=_by_index(global_addresses),
         added_addresses=own_addresses,
         root=is_root,
+        owner=channel.owner,
+        external=channel.external,
     )
 
 
@@ -403,7 +415,7 @@ def _namespaces(
         owner = namespace_contents.owner
         if namespace_contents.external is not None:
             specs[name] = NamespaceSpec(namespace_contents.external, namespace_contents.routes, external=True)
-        elif name != ROOT and owner is not None:
+        elif owner is not None:
             specs[name] = NamespaceSpec(
                 owner, namespace_contents.routes, loopback_up=namespace_contents.loopback_up
             )

@@ -84,9 +84,9 @@ class Remover(Work):
         name = str(change.key)
         contents = self.host.contents.get(name)
         owner = contents.owner if contents is not None else self.host.names.get(name)
-        # An external namespace belongs to another program, so it is only read again.
-        if change.observed.external:
-            self.touched.add(name)
+        # An external namespace belongs to another program, so the driver only stops following it.
+        if change.observed is not None and change.observed.external:
+            self.host.dropped.add(name)
             return
         if owner != change.owner:
             return

@@ -1,8 +1,8 @@
 """Create and change namespaces, bridges, veth pairs and routes with pipelined netlink requests.
 
-vswitchctl changes only its own objects, which it recognizes by a tag in the interface alias. Two rules keep
-new objects recognizable after a crash:
-- A namespace gets its name only after its loopback device has been tagged.
+vswitchctl changes only its own objects, which it recognizes by an ownership tag. Two rules keep new
+objects recognizable after a crash:
+- A namespace gets its name only from a file in /run/netns that already holds the tag.
 - A new device stays in a reserved interface group until it has been tagged.
 """
 
@@ -20,14 +20,14 @@ from pyroute2.netlink import rtnl
 from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plugging, tuns, underlays
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.external_namespaces import as_external, enter_external
+from vswitchctl.drivers.netlink.external_namespaces import NOT_EXTERNAL, enter_external
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
 from vswitchctl.drivers.netlink.own_addresses import own_addresses_program
 from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, describe_creation_error, plan_placement
-from vswitchctl.drivers.netlink.reader import LocatedLink
+from vswitchctl.drivers.netlink.reader import LocatedLink, read_contents
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
 from vswitchctl.drivers.syscalls import setns
@@ -69,6 +69,7 @@ class Writer(Work):
             tap_plugging.plug_taps(self, by_kind[Kind.TAP])
             return
         self._wanted_routes: dict[str, tuple[Change, frozenset[RouteSpec]]] = {}
+        self._configured_ends = set[tuple[str, str]]()
         self._set_namespaces(by_kind[Kind.NAMESPACE])
         self._placement = self._place(by_kind[Kind.LINUX_BRIDGE], by_kind[Kind.VETH])
         self.delete(host_addresses.restore_host_addresses(self, self._placement.doomed))
@@ -87,20 +88,50 @@ class Writer(Work):
         for change in changes:
             name = str(change.key)
             if change.desired.external:
-                if name not in self.host.channels:
-                    run_in_thread(partial(self._open_external_namespace, change))
+                self._join_external_namespace(change)
             elif self.host.is_foreign(name):
                 self.fail(change, _describe_namespace_conflict(name))
             elif name in self.host.channels:
-                batch = Batch()
-                batch.add(change, _loopback_request(change.desired))
-                self.send(name, batch)
+                self._update_namespace(change)
             else:
                 new.append(change)
         if new:
             run_in_thread(lambda: self._make_namespaces(new))
         for change in self.not_failed(changes):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
+
+    def _update_namespace(self, change: Change) -> None:
+        name = str(change.key)
+        channel = self.host.channels[name]
+        batch = Batch()
+        batch.add(change, _loopback_request(change.desired))
+        self.send(name, batch)
+        if channel.owner == change.owner:
+            return
+        try:
+            kernel.replace_mark(name, self.host.mark(change.owner, channel.identity))
+        except OSError as error:
+            self.fail(change, refused(change, error))
+        else:
+            channel.owner = change.owner
+
+    def _join_external_namespace(self, change: Change) -> None:
+        """Make the driver follow another program's namespace, even while it has no interface of the node.
+
+        The node and its links are retried at different times, so a link must find the namespace open.
+        """
+        name = str(change.key)
+        if name not in self.host.channels:
+            run_in_thread(partial(self._open_external_namespace, change))
+        if self.has_failed(change):
+            return
+        channel = self.host.channels[name]
+        if channel.owner is not None:
+            self.fail(change, NOT_EXTERNAL.format(name))
+            return
+        channel.external = change.owner
+        self.host.contents[name] = read_contents(channel, name, self.host.contents[ROOT])
+        self.touched.add(name)
 
     def _open_external_namespace(self, change: Change) -> None:
         """Open the namespace of another program. Call this method in a separate thread."""
@@ -109,7 +140,7 @@ class Writer(Work):
             with ExitStack() as always, ExitStack() as on_failure:
                 descriptor = open_namespace(name)
                 always.callback(os.close, descriptor)
-                channel, contents = enter_external(self.host, name, descriptor)
+                channel = enter_external(self.host, name, descriptor)
                 on_failure.callback(channel.close)
                 channel.nsid = self._assign_nsid(descriptor)
                 on_failure.pop_all()
@@ -119,8 +150,6 @@ class Writer(Work):
             self.fail(change, refused(change, error))
         else:
             self.host.channels[name] = channel
-            self.host.contents[name] = as_external(name, contents, self.host.contents[ROOT])
-            self.touched.add(name)
 
     def _make_namespaces(self, changes: Sequence[Change]) -> None:
         """Create the requested network namespaces.
@@ -152,8 +181,9 @@ class Writer(Work):
             if error is not None:
                 raise error
             channel.nsid = self._assign_nsid(descriptor)
-            kernel.name_namespace(name, self.host.mark(spec.owner))
-            channel.identity = kernel.identity(name)
+            channel.identity = kernel.identity(descriptor)
+            channel.owner = spec.owner
+            kernel.name_namespace(name, self.host.mark(spec.owner, channel.identity))
             on_failure.pop_all()
         return channel
 
@@ -330,6 +360,7 @@ class Writer(Work):
             group=_interface_group(end),
         )
         batch.add(change, attributes)
+        self._configured_ends.add((end.namespace, end.name))
         current_addresses = before.addresses if before is not None else frozenset[str]()
         set_addresses(change, index, end.addresses, current_addresses, batch)
 
@@ -387,7 +418,7 @@ class Writer(Work):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements.
                     # Adding a default route fails with EEXIST if an advertised route has the same metric.
-                    for device in self._read_ifindexes(namespace, only_ours=is_external).values():
+                    for device in self._read_ifindexes(namespace).values():
                         batch.add(
                             change,
                             message.delete_advertised_default_route(device),
@@ -409,13 +440,21 @@ class Writer(Work):
         # Ignore errors. If a route is still missing, the driver notices when it next reads the routes.
         self.host.channels[namespace].run([message.route(spec, add=True) for spec in lost])
 
-    def _read_ifindexes(self, namespace: str, *, only_ours: bool = False) -> dict[str, int]:
-        """Read the devices of a namespace from the kernel, and return their ifindexes by name."""
+    def _read_ifindexes(self, namespace: str) -> dict[str, int]:
+        """Read the ifindexes of a namespace's devices, by name. Another program's devices are left out."""
         links = map(parse_link, self.host.channels[namespace].dump(rtnl.RTM_GETLINK))
-        return {link.name: link.index for link in links if link.owner is not None or not only_ours}
+        return {link.name: link.index for link in links if self._may_use(namespace, link.name)}
+
+    def _may_use(self, namespace: str, device: str) -> bool:
+        if self.host.channels[namespace].external is None or (namespace, device) in self._configured_ends:
+            return True
+        cached = self.host.link(namespace, device)
+        return cached is not None and cached.owner is not None
 
     def _read_routes(self, namespace: str) -> frozenset[RouteSpec]:
-        routes = map(parse_route, self.host.channels[namespace].dump(rtnl.RTM_GETROUTE))
+        channel = self.host.channels[namespace]
+        devices = None if channel.external is None else self._read_ifindexes(namespace).values()
+        routes = (parse_route(body, devices) for body in channel.dump(rtnl.RTM_GETROUTE))
         return frozenset(spec for spec in routes if spec is not None)
 
 
@@ -443,6 +482,7 @@ def _initial_mac(end: VethEnd) -> str | None:
 
 
 def _loopback_request(spec: NamespaceSpec) -> bytes:
+    """Bring up the loopback device. Its alias is for people, and for releases up to 0.10.0, which read it."""
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 
@@ -458,8 +498,7 @@ def _open_peer_namespace(
         return None
     if end.namespace not in opened:
         opened[end.namespace] = open_namespace(end.namespace)
-    status = os.fstat(opened[end.namespace])
-    if (status.st_ino, status.st_ctime_ns) != channels[end.namespace].identity:
+    if kernel.identity(opened[end.namespace]) != channels[end.namespace].identity:
         raise OSError(errno.ESTALE, "it has just been replaced")
     return opened[end.namespace]
 

@@ -91,8 +91,8 @@ class RouteSpec:
 class NamespaceSpec:
     """A named network namespace (/run/netns/NAME) and its routes.
 
-    The ifalias of the loopback device records which topology object the namespace belongs to. An `external`
-    namespace belongs to another program, and counts as present while it has a veth interface of vswitchctl.
+    The file under the mount records which topology object the namespace belongs to. An `external` namespace
+    belongs to another program, and counts as present once its node has joined it.
     """
 
     owner: Owner
