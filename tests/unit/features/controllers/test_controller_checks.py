@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from contextvars import copy_context
 from functools import partial
 
@@ -98,6 +99,30 @@ def test_an_operator_cannot_move_a_controller_by_changing_the_only_host() -> Non
     operator.run(guarding_controllers, partial(prepare, request_on("hv1")))(basis)
     with pytest.raises(Forbidden, match="admin"):
         operator.run(guarding_controllers, partial(prepare, request_on("hv2")))(basis)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_allowed"),
+    [
+        ("dpid: 1", "dpid: 2", True),
+        ("network: lan", "network: twin", True),
+        ("h1: {kind: namespace, bridge: s1", "h1: {kind: namespace, bridge: s2", True),
+        (', network: lan, controller: "tcp:127.0.0.1:6653", bridge: s1', "", True),
+        ("6653", "6654", False),
+        ("s2:", "s3:", False),
+    ],
+)
+def test_what_an_operator_may_change_about_a_controlled_bridge(old: str, new: str, is_allowed: bool) -> None:
+    def request_of(text: str) -> DocumentRequest:
+        return DocumentRequest(TopologyDocument(topology=load_text(text).require()))
+
+    text = TOPOLOGY.replace("other: {}", "twin: {}").replace(", ip: 10.0.0.1/24", "")
+    basis = basis_of("sdn", prepared(request_of(text)))
+    operator = copy_context()
+    operator.run(CALLER.set, Caller("token", Role.OPERATOR))
+    guarded = operator.run(guarding_controllers, partial(prepare, request_of(text.replace(old, new))))
+    with nullcontext() if is_allowed else pytest.raises(Forbidden, match="admin"):
+        guarded(basis)
 
 
 def test_a_controller_is_refused_while_any_host_has_an_older_release() -> None:
