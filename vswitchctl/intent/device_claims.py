@@ -13,6 +13,7 @@ from vswitchctl.intent.allocation import EVERYWHERE, claims, split_resource
 from vswitchctl.intent.rows import Key, Part
 from vswitchctl.model.document.placement import UDP_PORTS
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.state.resource_names import describe_name
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.through_host import port_range
 
@@ -139,7 +140,7 @@ def _describe_resource(resource: str) -> str:
     if kind == "subnet":
         subnet = ip_network(name)
         return f"the address {subnet[0]}" if subnet.num_addresses == 1 else f"the route to the subnet {name}"
-    return f"network namespace '{name}'" if kind == "netns" else f"device '{name}'"
+    return describe_name(resource)
 
 
 def _conflict_remedy(resource: str, entity: EntityId) -> str:

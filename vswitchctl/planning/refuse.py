@@ -19,6 +19,7 @@ from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Uplink, Vm
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.change_findings import as_warning
+from vswitchctl.planning.generated_names import refuse_generated_names
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_submitted
@@ -34,6 +35,7 @@ def refuse_conflicts(
     For other hosts, this function compares only the declared topologies. Each host checks its actual devices
     itself.
     """
+    refuse_generated_names(candidate, intent)
     topology = candidate.declared
     others = {name: stored for name, stored in intent.items() if name != topology.name}
     taken = _exclusive_users(others)
@@ -102,7 +104,10 @@ def _ownership_problems(
 ) -> Iterator[str]:
     """Yield the reasons why the topology cannot use the named device or namespace on this host."""
     node = topology.nodes.get(Section.NODES.name_of(entity))
-    if isinstance(node, LinuxBridge) and node.external:
+    tap = netlink.owned.taps.get(name) if kind == "dev" else None
+    if tap is not None and tap.owner.topology != topology.name:
+        yield f"{entity}: device '{name}' belongs to {tap.owner.text}"
+    elif isinstance(node, LinuxBridge) and node.external:
         if name in netlink.devices and name not in netlink.foreign_bridges:
             yield (
                 f"{entity}: the node is marked as external, but device '{name}' is not a Linux bridge that "

@@ -27,6 +27,7 @@ from vswitchctl.reconcile.device_diff import (
 from vswitchctl.reconcile.faulty_topologies import without_held_pairs
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.host_state import HostState
+from vswitchctl.reconcile.name_guard import NameGuard
 from vswitchctl.reconcile.passes import Outcome, outcomes
 from vswitchctl.reconcile.protocol import Begin, Progress
 from vswitchctl.runtime.logs import about
@@ -133,6 +134,7 @@ class DevicePass:
         self._attempted = flows.pass_changes.changes
         """The changes that this pass has attempted. The list is shared with `pass_changes`."""
         self._initial_plan = self._plan()
+        self._names = NameGuard(self.desired, self.netlink, self.ovs)
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
@@ -236,7 +238,12 @@ class DevicePass:
             self._state.lock.progress("starting DHCP services", SERVICE_TIMEOUT * len(self.desired.services))
             # The namespace and the devices of a service belong to its network.
             moved = any(Section.NETWORKS.has(owner.entity) for owner in self._tried)
-            self._failures |= self._state.services.bring(self.desired.services, moved=moved)
+            services = {
+                namespace: spec
+                for namespace, spec in self.desired.services.items()
+                if not self._names.find_problem(f"netns:{namespace}", spec.owner)
+            }
+            self._failures |= self._state.services.bring(services, moved=moved)
 
     def _close_ports(self, removals: Sequence[Change]) -> WiringPlan:
         """Remove ports, and return a new plan, which adds those again that are still wanted."""
@@ -384,7 +391,7 @@ class DevicePass:
         apply: Callable[[Sequence[Change], Progress], list[Failure]],
         changes: Sequence[Change],
     ) -> None:
-        allowed = self._backoff.allowed(changes)
+        allowed = self._without_takeovers(self._backoff.allowed(changes))
         if not allowed:
             return
         progress = self._begin(step, len(allowed))
@@ -394,9 +401,21 @@ class DevicePass:
         self._tried.update(change.owner for change in allowed)
         self._attempted.extend(allowed)
         for failure in apply(allowed, progress):
-            owner = failure.change.owner
-            LOG.warning("%s: %s", owner.text, failure.message, extra=about(owner))
-            self._failures[owner] = failure.message
+            self._record_failure(failure)
+
+    def _without_takeovers(self, changes: list[Change]) -> list[Change]:
+        """Fail the changes that need a name of another topology, and return the others."""
+        refused = set[int]()
+        for failure in self._names.refuse(changes):
+            refused.add(id(failure.change))
+            self._tried.add(failure.change.owner)
+            self._record_failure(failure)
+        return [change for change in changes if id(change) not in refused]
+
+    def _record_failure(self, failure: Failure) -> None:
+        owner = failure.change.owner
+        LOG.warning("%s: %s", owner.text, failure.message, extra=about(owner))
+        self._failures[owner] = failure.message
 
     def outcomes(self, last: Mapping[str, Outcome]) -> dict[str, Outcome]:
         """Verify the devices after the changes, and return the status of each topology."""
