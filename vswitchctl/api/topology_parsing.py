@@ -22,6 +22,7 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
+from vswitchctl.topology.loading.ambiguous_dpids import ambiguous_dpid_warnings
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.empty_selections import request_warnings
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
@@ -168,7 +169,9 @@ def _parse_body(body: bytes, decoded: Any, body_hash: bytes, last: _ParsedBody |
         layout_hash = _NO_LAYOUT_HASH
     if document is None:
         document = TopologyDocument.model_validate_json(body)
-    return _ParsedBody(body_hash, layout_hash, document, request_warnings(decoded["topology"]))
+    written = decoded["topology"]
+    warnings = (*request_warnings(written), *ambiguous_dpid_warnings(written, Place("request")))
+    return _ParsedBody(body_hash, layout_hash, document, warnings)
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:

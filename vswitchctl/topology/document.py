@@ -87,11 +87,24 @@ TOO_MANY_ERRORS = (
 def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Sort errors and warnings by file and line, and remove duplicates.
 
-    Within one line, errors come before warnings.
+    Within one line, errors come before warnings. Each stage of the checks can find MAX_FINDINGS errors, so
+    this function applies that limit to their sum, and reports it last.
     """
-    return tuple(
-        sorted(
-            dict.fromkeys(findings),
-            key=lambda finding: (finding.file, finding.line, finding.severity, finding.path, finding.message),
-        )
+    ordered = sorted(
+        dict.fromkeys(findings),
+        key=lambda finding: (finding.file, finding.line, finding.severity, finding.path, finding.message),
     )
+    listed = []
+    error_count = 0
+    is_cut_short = False
+    for finding in ordered:
+        is_error = finding.severity == "error"
+        if (finding.message, finding.remedy) == TOO_MANY_ERRORS or (is_error and error_count == MAX_FINDINGS):
+            is_cut_short = True
+            continue
+        listed.append(finding)
+        if is_error:
+            error_count += 1
+    if is_cut_short:
+        listed.append(Finding("error", ordered[0].file, 0, "", *TOO_MANY_ERRORS))
+    return tuple(listed)

@@ -35,6 +35,7 @@ from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, sort_findings
 from vswitchctl.topology.layout_and_policy import without_policy
+from vswitchctl.topology.loading.ambiguous_dpids import ambiguous_dpid_warnings
 from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
@@ -60,6 +61,7 @@ def assemble(
     Pass `reuse` if the file is probably an edit of the last one. The checks then skip its unchanged
     endpoints, which does not alter the result.
     """
+    source.refuse_surrogates()
     if source.data is None:
         if not source.findings:
             source.error(
@@ -77,6 +79,7 @@ def assemble(
     if shape.topology is None:
         return Document(None, {}, sort_findings(findings))
     findings += _unreported(findings, empty_selection_warnings(source.data, source.place))
+    findings += ambiguous_dpid_warnings(source.data, source.place)
     locator = SourceLocator(expansion, shape, source.place)
     broken = shape.broken | expansion.broken
     topology = shape.topology
@@ -294,6 +297,14 @@ def validate_submitted(
     """
     found = _submitted_issues(topology)
     return sort_findings(finding_at(issue, place(issue.path)) for issue in found)
+
+
+def reading_warnings(document: Document) -> tuple[Finding, ...]:
+    """Return the warnings about how a document was written, which its topology alone does not give."""
+    if document.topology is None or not document.warnings:
+        return document.warnings
+    derivable = {finding.message for finding in validate_submitted(document.topology)}
+    return tuple(finding for finding in document.warnings if finding.message not in derivable)
 
 
 @derived(*ALL_SECTIONS)

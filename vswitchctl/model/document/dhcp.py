@@ -15,7 +15,7 @@ from pydantic import (
     StringConstraints,
 )
 
-from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.lease_time import LeaseTime
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
@@ -29,6 +29,7 @@ OF_ADDRESSES: Final = frozenset((*range(3, 12), 41, 42, 44, 45, 48, 49, 65, *ran
 _IPV4: Final = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
 _IPV4_LIST: Final = re.compile(rf"{_IPV4}( *, *{_IPV4})*")
 _LABEL: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
+_DOMAIN: Final = rf"{_LABEL}(\.{_LABEL})*"
 _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
 """Matches text that is safe in a dnsmasq configuration file: no quotes, '#' or line breaks."""
 
@@ -47,6 +48,18 @@ def _check_plain_text(value: str) -> str:
             "spaces and the characters .,:;/@_=+%~?&()[]-"
         )
     return text
+
+
+def _parse_domain(value: Any) -> Any:
+    """Return a DNS domain in lower case and without the final dot of an absolute name (RFC 1034)."""
+    if not isinstance(value, str):
+        return value
+    domain = value.strip().lower().removesuffix(".")
+    if not re.fullmatch(_DOMAIN, domain):
+        raise ValueError(
+            "not a DNS domain; write labels of up to 63 letters, digits and hyphens with dots between them"
+        )
+    return domain
 
 
 def _parse_option_number(value: Any) -> str:
@@ -88,9 +101,7 @@ Options = Annotated[
         ),
     ),
 ]
-Domain = Annotated[
-    str, ANY_CASE, StringConstraints(pattern=rf"^{_LABEL}(\.{_LABEL})*$", min_length=1, max_length=190)
-]
+Domain = Annotated[str, StringConstraints(min_length=1, max_length=190), BeforeValidator(_parse_domain)]
 
 
 class DhcpRoute(BaseModel):
@@ -128,7 +139,7 @@ class ClientDhcp(BaseModel):
     options: Options = key(default_factory=dict)
     lease_time: LeaseTime | None = key(
         None,
-        since=releases.DHCP_LEASES,
+        since="0.4.0",
         schema=patterns.either({"type": "integer"}, {"type": "string"}),
         examples=["10m", 600],
         description=(
@@ -138,7 +149,7 @@ class ClientDhcp(BaseModel):
     )
     default_route: StrictBool | None = key(
         None,
-        since=releases.DHCP_LEASES,
+        since="0.4.0",
         description=(
             "If false, clients receive IPv4 routes to the subnets of the network's router instead of a "
             "default route. Only the network's setting also removes the IPv6 default route. Default: the "
@@ -172,6 +183,7 @@ class Dhcp(ClientDhcp):
     )
     domain: Domain | None = key(
         None,
+        schema={"type": "string", "pattern": rf"^{_DOMAIN}\.?$"},
         description=(
             "The DNS domain of the endpoints' names. Other names in this domain do not resolve. Default: "
             "NETWORK.internal."

@@ -8,6 +8,7 @@ from typing import Annotated, ClassVar, Final, Literal, TypeGuard, get_args
 from pydantic import (
     AfterValidator,
     BaseModel,
+    BeforeValidator,
     ConfigDict,
     Discriminator,
     Field,
@@ -17,6 +18,7 @@ from pydantic import (
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.controllers import controller_address
+from vswitchctl.model.document.datapath_ids import DPID_MAX, parse_dpid
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
@@ -45,8 +47,7 @@ from vswitchctl.model.document.vlan_interfaces import nic_of
 UID_MAX = 2**32 - 2
 """The highest valid user ID. The value 2**32 - 1 (-1) means no user; see credentials(7)."""
 
-DPID_MAX = 2**53 - 1
-"""A datapath ID has 64 bits, but JavaScript would round a larger number than this in JSON."""
+DatapathId = Annotated[int, Field(ge=1, le=DPID_MAX), Quantity("a datapath ID"), BeforeValidator(parse_dpid)]
 
 
 class Placed(Entity):
@@ -114,12 +115,14 @@ class Bridge(Placed):
             "set this key. Default: none."
         ),
     )
-    dpid: Annotated[int | None, Quantity("a datapath ID")] = key(
+    dpid: DatapathId | None = key(
         None,
         since="0.10.0",
-        ge=1,
-        le=DPID_MAX,
-        description="The datapath ID of a bridge with a controller. Default: a hash of the bridge's name.",
+        schema=patterns.either(patterns.integer(1, DPID_MAX), patterns.HEXADECIMAL_DPID),
+        description=(
+            "The datapath ID of a bridge with a controller, as a number or as 16 hexadecimal digits in "
+            "quotes. Default: a hash of the bridge's name."
+        ),
     )
     network: Name | None = key(
         None,

@@ -42,6 +42,7 @@ MAC: Final = {
     r"[0-9A-Fa-f]{2}(\.[0-9A-Fa-f]{4}){2}|[0-9A-Fa-f]{10})$",
     "examples": ["02:00:00:00:00:01"],
 }
+HEXADECIMAL_DPID: Final = {"type": "string", "pattern": "^([0-9A-Fa-f]{16}|0[xX][0-9A-Fa-f]{1,16})$"}
 NAME: Final = {"type": "string", "pattern": "^[A-Za-z0-9][A-Za-z0-9_.-]*$", "maxLength": 63}
 _HOST: Final = {**ADDRESS, "not": {"pattern": r"^\d+\.\d+\.\d+\.0+$|::$|:0+$"}}
 """The JSON Schema of an IP address without a prefix length.

@@ -57,6 +57,9 @@ NESTED_ATTRIBUTES: Final = frozenset(
 ) | {"subnets"}
 """These attributes hold lists or mappings. GraphML has only scalars, so it stores such values as JSON."""
 
+_LINK_STATE: Final = frozenset(("status", "reason", "faults"))
+"""`Client.graph` adds all these attributes to each edge. They are no settings."""
+
 
 def topology_data(
     graph: AttributedGraph, source: Source, unknown: UnknownAttributes | None = None
@@ -267,8 +270,11 @@ def _convert_edge(
     unknown: UnknownAttributes,
 ) -> MarkedDict:
     link = MarkedDict(edge.attributes.place)
+    skipped = {ORDER, "interface"}
+    if edge.attributes.keys() >= _LINK_STATE:
+        skipped |= _LINK_STATE
     for key, value in edge.attributes.items():
-        if key not in (ORDER, "interface"):
+        if key not in skipped:
             _store_if_valid(link, key, value, edge.attributes.places[key], source, (*path, key), unknown)
     interface = edge.attributes.get("interface")
     if "ends" in link:

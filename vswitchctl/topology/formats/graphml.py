@@ -5,6 +5,7 @@ Files that define XML entities are rejected.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -147,8 +148,11 @@ class _Reader(XmlReader):
             value = TextWithLine(value, self.text_start_line)
         attributes.put(key, value, self.place)
 
-    def _value(self, identifier: str, text: str) -> str | bool:
+    def _value(self, identifier: str, text: str) -> str | int:
         """Return an attribute value as a boolean if GraphML declares that type, or else as a string."""
+        # GraphML has no quotes, so a decimal datapath ID must not get the warning about a quoted one.
+        if self.keys.get(identifier) == "dpid" and re.fullmatch("[1-9][0-9]{0,15}", text.strip()):
+            return int(text)
         return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
 
     def _close(self, finished: _OpenElement) -> None:

@@ -13,12 +13,11 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Topology
 from vswitchctl.text.control_characters import escape_document, needs_escaping
 from vswitchctl.topology.document import Document
-from vswitchctl.topology.formats.drawn_graph import OVERRIDDEN_EDGE
 from vswitchctl.topology.formats.foreign_attributes import ORDER
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links
 from vswitchctl.topology.formats.yaml_source import describe_ambiguity
 from vswitchctl.topology.loading.marked_data import UNICODE_SPACES, Place, Source
-from vswitchctl.topology.validate import assemble
+from vswitchctl.topology.validate import assemble, reading_warnings
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -86,11 +85,9 @@ def from_networkx(graph: nx.Graph, name: str = "graph") -> Topology:
 
 def require_graph(document: Document) -> Topology:
     """Finish `from_networkx` for the result of `load_networkx`."""
-    from vswitchctl.topology.formats.graph_import.networkx_graph import CONVERSION
-
-    for finding in document.warnings:
-        if finding.path in (CONVERSION, OVERRIDDEN_EDGE):
-            warnings.warn(finding.message, stacklevel=3)
+    for finding in reading_warnings(document):
+        text = f"{finding.message}; {finding.remedy}" if finding.remedy else finding.message
+        warnings.warn(text, stacklevel=3)
     return document.require()
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import yaml
 
+from vswitchctl.model.document.datapath_ids import PRINTED_DPID
 from vswitchctl.topology.formats.expansion import MAX_REPEATED_BYTES, MAX_REPEATED_VALUES, text_bytes
 from vswitchctl.topology.formats.yaml_events import parse_events, report_syntax_error
 from vswitchctl.topology.loading.marked_data import (
@@ -337,11 +338,13 @@ class _Composer:
     def _suggest_replacement(self, text: str) -> str:
         """Suggest an unambiguous spelling of a YAML value, such as 'true' for 'yes'.
 
-        Return '' unless the setting expects a boolean or a bit rate.
+        Return '' unless the setting expects a boolean, a datapath ID or a bit rate.
         """
         path = self._path()
         if _BOOLEAN.fullmatch(text) and path and path[-1] in BOOLEAN_KEYS:
             return f"write {'true' if text.lower() in ('yes', 'on') else 'false'}"
+        if path[-1:] == ("dpid",) and PRINTED_DPID.fullmatch(text):
+            return f'put the hexadecimal ID in quotes: "{text}"'
         number = "" if _RATE_KEYS.isdisjoint(path) else _to_plain_digits(text)
         return f"write {number}bit" if number else ""
 

@@ -10,12 +10,14 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from itertools import islice
 from typing import Any, NamedTuple
 
 from vswitchctl.model.entity_id import Section, entity_id, interface_id
 from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology, link_name
-from vswitchctl.topology.document import Finding
+from vswitchctl.text.surrogates import SURROGATE_REMEDY, find_surrogates
+from vswitchctl.topology.document import MAX_FINDINGS, Finding
 
 MAX_BYTES = 16 * 2**20
 """A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
@@ -120,6 +122,14 @@ class Source:
         first, second = places
         message = f"{what} appears twice, first on line {first.line}"
         self.error(second.line, path, message, f"remove one of the two definitions, or {remedy}")
+
+    def refuse_surrogates(self) -> None:
+        """Report each lone surrogate, and then discard the data, because later steps cannot encode it."""
+        data = self.data
+        for path, message in islice(find_surrogates(data), MAX_FINDINGS):
+            place = place_of(data, path, self.place)
+            self.findings.append(Finding("error", *place, path_text(path), message, SURROGATE_REMEDY))
+            self.data = None
 
 
 class Unreadable(Exception):

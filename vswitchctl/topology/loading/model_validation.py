@@ -19,6 +19,7 @@ from vswitchctl.model.document.declaration import declared_keys, nested_models
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
+from vswitchctl.topology.loading.empty_values import counts_as_missing, is_empty
 from vswitchctl.topology.loading.error_messages import explain_validation_error, kind_of
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import (
@@ -89,6 +90,10 @@ def check_shape(data: Any, place: Place) -> Shape:
             details = error.errors(include_url=False)
             # Report only the errors of the first pass, whose paths match the file.
             if remaining_data is data:
+                paths = (_document_path(detail, data) for detail in details if is_empty(detail["input"]))
+                empty_keys = {path for path in paths if counts_as_missing(data, path)}
+                if empty_keys:
+                    return check_shape(_remove_paths(data, empty_keys), place)
                 for detail in details[:MAX_FINDINGS]:
                     findings += _convert_error(detail, data, place)
             if len(details) > MAX_FINDINGS:

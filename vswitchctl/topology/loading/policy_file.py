@@ -66,7 +66,9 @@ def read_source(path: FilePath) -> Source:
         return source
     text, format = content
     read = read_json if format == "json" else read_yaml
-    return read(text, source.place.file)
+    source = read(text, source.place.file)
+    source.refuse_surrogates()
+    return source
 
 
 def _extract_entry(data: Any, section: str, name: str) -> Any:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from vswitchctl.topology.loading.empty_values import is_empty
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
 
@@ -22,7 +23,9 @@ def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
         for name, entry in expansion.entries(section):
             if section != "nodes" or entry.get("kind") in ENDPOINT_KINDS:
                 owned.append((section, name, entry))
-    without_tenant = [(section, name, entry) for section, name, entry in owned if "tenant" not in entry]
+    without_tenant = [
+        (section, name, entry) for section, name, entry in owned if is_empty(entry.get("tenant"))
+    ]
     if not without_tenant:
         return
     tenant = _only_tenant(expansion, may_add=not partial and len(without_tenant) == len(owned))

@@ -10,6 +10,7 @@ from typing import Any, Final
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.nodes import SEPARATE
 from vswitchctl.model.document.placement import HOME
+from vswitchctl.topology.loading.empty_values import is_empty
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
 from vswitchctl.topology.queries.routing import AnyNetwork
@@ -30,7 +31,7 @@ The IPv4 range is never routed on the internet (RFC 2544). Unlike the private ra
 also rare in LANs and VPNs.
 """
 
-DEFAULT_ROUTES: Final = {4: ("default", "0.0.0.0/0"), 6: ("::/0",)}
+DEFAULT_ROUTES: Final = {4: ("default", "0.0.0.0/0", "0.0.0.0"), 6: ("::/0", "::")}  # noqa: S104
 """The spellings of the default route in each IP version. A generated route uses the first."""
 
 
@@ -221,13 +222,22 @@ def _written_routes(router: MarkedDict, transits: list[AnyNetwork], mac: str) ->
     routes = MarkedList(place)
     defaults = [text for subnet in transits for text in DEFAULT_ROUTES[subnet.version]]
     for number, route in enumerate(_items(written)):
-        if isinstance(route, MarkedDict) and route.get("to") in defaults:
+        if isinstance(route, MarkedDict) and str(route.get("to")).strip().lower() in defaults:
             message = "a router with 'through_host' already has a default route, which leads to the host"
             raise _Refused("routes", message, "remove the default route")
-        needs_hop = isinstance(route, MarkedDict) and route.keys() == {"to"}
-        completed = _leading_to_host(route, transits, mac) if needs_hop else route
+        completed = _leading_to_host(route, transits, mac) if _lacks_next_hop(route) else route
         routes.put(completed, written.places[number] if isinstance(written, MarkedList) else place)
     return routes
+
+
+def _lacks_next_hop(route: object) -> bool:
+    """Check whether a route has a destination, but says nothing about its next hop."""
+    # An empty `via` stays an error, because it must not open a network of the host by accident.
+    if not isinstance(route, MarkedDict) or "to" not in route or "via" in route:
+        return False
+    if route.get("through_host") not in (None, True):
+        return False
+    return is_empty(route.get("mac")) and is_empty(route.get("network"))
 
 
 def _leading_to_host(route: MarkedDict, transits: list[AnyNetwork], mac: str) -> MarkedDict:
