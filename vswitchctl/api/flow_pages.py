@@ -6,7 +6,7 @@ The list is either paginated host by host, or merged by a sort key such as the p
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -18,7 +18,7 @@ from fastapi import Request
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled
 from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, invalid_cursor_error
 from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.errors import RetryableError, UserError
+from vswitchctl.errors import RetryableError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort
 from vswitchctl.model.views.flows import FlowView
@@ -68,6 +68,17 @@ def flows_of_hosts(
     return _FlowFanOut(request, read_local, query, after).flows()
 
 
+def is_paged(query: FlowQuery) -> bool:
+    # Only a list in table order has cursors. A limit above the size of a page turns pagination off.
+    return query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
+
+
+def merged(streams: Sequence[Iterator[FlowView]], sort: FlowSort) -> Iterator[FlowView]:
+    """Merge lists that are sorted by a counter, and concatenate any others."""
+    rank = SORT_KEYS.get(sort)
+    return chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
+
+
 class _FlowFanOut:
     """Runs one flow query on all hosts and combines the results."""
 
@@ -78,10 +89,12 @@ class _FlowFanOut:
         self._read_local = read_local
         self._after = after
         self._query = query
-        # Only a list in table order has cursors. A limit above the size of a page turns pagination off.
-        self._paged = query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
-        peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort", "structured")
-        self._question = replace(peer_request, query=(*peer_request.query, ("sort", query.sort)))
+        self._paged = is_paged(query)
+        # The request may repeat these parameters, whereas the query has a single value for each.
+        values = {"bridge": query.bridge, "port": query.port, "table": query.table, "sort": query.sort}
+        peer_request = question_of(request, "cursor", "fields", "format", "limit", "structured", *values)
+        parameters = [(name, value) for name, value in values.items() if value is not None]
+        self._question = replace(peer_request, query=(*peer_request.query, *parameters))
         self._is_single_host = is_of_one(request)
 
     def _read_all_hosts(self) -> tuple[dict[str, Flows], dict[str, str]]:
@@ -100,11 +113,7 @@ class _FlowFanOut:
         if self._paged:
             page, cursor = self._fill_page(flows_by_host)
             return Flows(iter(page), cursor, missing)
-        streams = [part.views for part in flows_by_host.values()]
-        rank = SORT_KEYS.get(self._query.sort)
-        views: Iterator[FlowView] = (
-            chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
-        )
+        views = merged([part.views for part in flows_by_host.values()], self._query.sort)
         return Flows(islice(views, self._query.limit), None, missing)
 
     def _query_peers(self) -> Mapping[str, Future[Reply]]:
@@ -188,16 +197,11 @@ def cursor_of(host: str, place: FlowPlace | None) -> str:
     return encoded([host, bridge, table, priority, match.hex()])
 
 
-def place_of(cursor: str, sort: FlowSort | None) -> Cursor:
+def place_of(cursor: str) -> Cursor:
     """Decode a pagination cursor of the flow list. This is the inverse of `cursor_of`.
 
-    Raise UserError if the cursor is invalid or if the flows are not sorted by table.
+    Raise UserError if the cursor is invalid.
     """
-    if sort not in (None, "table"):
-        raise UserError(
-            "pagination with `cursor` works only if the flows are sorted by table",
-            "omit the parameter `sort`",
-        )
     host, bridge, table, priority, match = decoded(cursor, (str, str, int, int, str))
     try:
         is_start_of_host = not bridge

@@ -37,6 +37,9 @@ URN = "urn:vswitchctl:problem:"
 UNKNOWN_NAME = "extra_forbidden"
 """The type of pydantic's error for an unknown field, which also serves for an unknown parameter."""
 
+UNCLEAR_VALUE = "unclear_value"
+"""The type of an error that pydantic would not notice. Such an error has the further key 'remedy'."""
+
 MAX_UNKNOWN_NAMES = 20
 """A reply suggests a remedy for at most this many unknown names, because each search takes time."""
 
@@ -123,6 +126,9 @@ def invalid_request_problem(call: Call, errors: Sequence[Mapping[str, Any]]) -> 
         name = first_place[-1]
         detail = _printable(f"the route {route} has no {_kind_of_name(first_place)} '{name}'")
         remedy = remedies[first_place]
+    elif errors and errors[0]["type"] == UNCLEAR_VALUE:
+        detail = errors[0]["msg"]
+        remedy = errors[0]["remedy"]
     return Problem(
         type=URN + "invalid-request",
         title="invalid request",

@@ -34,9 +34,13 @@ DRY_RUN: Final = re.compile(r"dry[-_]?run", re.IGNORECASE)
 
 @dataclass(frozen=True, slots=True)
 class RouteInputs:
-    """The query parameters of a route, and the type of its body, which is None if it takes no body."""
+    """The query parameters of a route, and the type of its body, which is None if it takes no body.
+
+    `repeatable` has the parameters that take a list of values.
+    """
 
     parameters: frozenset[str]
+    repeatable: frozenset[str]
     body: Any
 
     def unknown_fields(self, data: object) -> Iterator[Place]:
@@ -68,17 +72,22 @@ class RouteInputs:
 
 def read_inputs(route: RouteContext) -> RouteInputs:
     """Return what a route declares. Every route also takes `host`, which `host_proxy.py` handles."""
-    parameters = {"host"}
+    types: dict[str, Any] = {"host": str}
     dependant = getattr(route, "dependant", None)  # The route of the OpenAPI document has none.
     if dependant is not None:
-        parameters.update(_query_parameters(dependant))
-    return RouteInputs(frozenset(parameters), _body_type(route))
+        types.update(_query_parameters(dependant))
+    repeatable = frozenset(name for name, annotation in types.items() if _is_list(annotation))
+    return RouteInputs(frozenset(types), repeatable, _body_type(route))
 
 
-def _query_parameters(dependant: Dependant) -> Iterator[str]:
-    yield from (parameter.alias for parameter in dependant.query_params)
+def _query_parameters(dependant: Dependant) -> Iterator[tuple[str, Any]]:
+    yield from ((parameter.alias, parameter.field_info.annotation) for parameter in dependant.query_params)
     for dependency in dependant.dependencies:
         yield from _query_parameters(dependency)
+
+
+def _is_list(annotation: Any) -> bool:
+    return get_origin(annotation) in (list, tuple) or any(map(_is_list, get_args(annotation)))
 
 
 def _body_type(route: RouteContext) -> Any:

@@ -62,11 +62,11 @@ def flows(
     ctx: typer.Context,
     bridge: complete.BridgeArgument = None,
     table: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(
             help=(
                 "Show only the flows in this table, given by name or number. Separate several tables with "
-                "commas."
+                "commas, or repeat the option."
             ),
             autocompletion=complete.tables,
         ),
@@ -75,9 +75,12 @@ def flows(
     tenant: complete.TenantOption = None,
     network: complete.NetworkOption = None,
     port: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(
-            help="Show only the flows of this endpoint (such as web1:eth0), link or device.",
+            help=(
+                "Show only the flows of this endpoint (such as web1:eth0), link or device. You can repeat "
+                "this option."
+            ),
             autocompletion=complete.ports,
         ),
     ] = None,

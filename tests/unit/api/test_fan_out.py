@@ -176,6 +176,17 @@ def test_the_busiest_flows_of_all_hosts_come_first(two: Two) -> None:
     assert [flow["packets"] for flow in found] == [9, 8, 5, 4]
 
 
+def test_another_host_is_asked_for_one_bridge_at_a_time(two: Two) -> None:
+    http, peers, here, there = two
+    here.flow_views = {"br-a": tuple(FlowView(bridge="br-a", packets=count) for count in (9, 4))}
+    there.flow_views = {"br-b": tuple(FlowView(bridge="br-b", packets=count) for count in (8, 5))}
+    found = http.get("/flows?bridge=br-a&bridge=br-b&table=1&table=2&sort=packets&limit=3").json()
+    assert [flow["packets"] for flow in found] == [9, 8, 5]
+    for _, question in peers.asked:
+        parameters = dict(question.query)
+        assert len(parameters) == len(question.query) and parameters["table"] == "1,2"
+
+
 def test_settled_tells_what_is_nowhere_from_what_is_elsewhere() -> None:
     absent = NotFound("no bridge")
     silent = Unreachable("silent")

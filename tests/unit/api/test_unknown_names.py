@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -54,6 +55,30 @@ def test_every_route_refuses_an_unknown_parameter(root: httpx.Client) -> None:
         assert answer.status_code == 422, call
         if call.method != "HEAD":
             assert [finding["path"] for finding in answer.json()["findings"]] == ["query.nonsense"]
+
+
+def test_every_route_refuses_two_values_of_a_single_parameter(root: httpx.Client) -> None:
+    for call in CALLS.values():
+        url, body = valid_request(root, call)
+        for name in call.inputs.parameters - call.inputs.repeatable:
+            repeated = url.copy_set_param(name, "1").copy_add_param(name, "2")
+            answer = root.request(call.method, repeated, json=body)
+            assert answer.status_code == 422, (call, name)
+            assert call.method == "HEAD" or f"'{name}' takes one value" in answer.json()["detail"]
+    assert root.get("/flows?limit=1&limit=1&has=tcp_dst&has=nw_dst").status_code == 200
+
+
+@pytest.mark.parametrize("encoding", ["escaped", "utf-8", "utf-16"])
+def test_a_lone_surrogate_in_a_body_is_refused(root: httpx.Client, encoding: str) -> None:
+    for path, field in (("/topologies:read", "text"), ("/trace", "source")):
+        text = json.dumps({field: "a\ud800"}, ensure_ascii=encoding == "escaped")
+        content = text.encode(encoding.replace("escaped", "ascii"), "surrogatepass")
+        answer = root.post(path, content=content, headers={"content-type": "application/json"})
+        assert "U+D800" in refusal(answer)["detail"]
+        assert [finding["path"] for finding in answer.json()["findings"]] == [f"body.{field}"]
+    whole_pair = json.dumps({"text": "name: t\ndescription: \U0001f600"})
+    answer = root.post("/topologies:read", content=whole_pair, headers={"content-type": "application/json"})
+    assert answer.json()["findings"] == []
 
 
 def test_every_route_refuses_an_unknown_field(root: httpx.Client) -> None:

@@ -34,6 +34,27 @@ def parse(line: str) -> Any:
     return context
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "trace a b --tcp 80 --tcp 443",
+        "acl add db --tcp=80 --tcp 443",
+        "flows --network a --network b",
+        "migrate vm --to hv1 --to hv2",
+        "--socket /a --socket /b status",
+    ],
+)
+def test_two_values_of_a_single_option_are_refused(line: str) -> None:
+    with pytest.raises(UserError, match="takes one value"):
+        parse(line)
+
+
+def test_an_option_may_be_repeated_if_no_value_is_lost() -> None:
+    assert list(parse("flows --port a --port b --acl x --acl x").params["port"]) == ["a", "b"]
+    assert parse("apply site.yaml --timeout 1 --timeout 2").params["timeout"] == 2
+    parse("lab exec site hv1 ping --count 1 --count 2")
+
+
 @pytest.mark.parametrize("line", sorted({line for lines in EXAMPLES.values() for line in lines}))
 def test_each_example_parses(line: str) -> None:
     assert parse(line).command_path.split()[1] == line.split(maxsplit=1)[0]
@@ -122,6 +143,11 @@ def test_released_options_and_passed_arguments_keep_their_meaning() -> None:
         "x",
     ]
     assert str(parse("apply -f site.yaml").params["file"]) == "site.yaml"
+
+
+def test_an_argument_that_is_not_utf8_is_refused(cli: CommandLine) -> None:
+    for command in (["trace", "a"], ["destroy"], ["flows", "--port"]):
+        assert cli.run(*command, "a\udcff").err.startswith("error: an argument is not valid UTF-8")
 
 
 def test_help_is_a_command(cli: CommandLine) -> None:

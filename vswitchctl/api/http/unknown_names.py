@@ -1,11 +1,13 @@
 """Refuse a request with a query parameter or a body field that its route does not know.
 
-Ignoring such a name could widen a filter, or turn an intended dry run into a real change.
+Ignoring such a name could widen a filter, or turn an intended dry run into a real change. The same goes for
+all but one value of a repeated parameter.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from itertools import islice
 from typing import Any
 
@@ -19,6 +21,7 @@ from vswitchctl.api.http.idempotency import replay_body
 from vswitchctl.api.http.limits import unread
 from vswitchctl.api.problems import (
     MAX_UNKNOWN_NAMES,
+    UNCLEAR_VALUE,
     UNKNOWN_NAME,
     http_problem,
     invalid_request_problem,
@@ -28,9 +31,13 @@ from vswitchctl.api.roles import Call
 from vswitchctl.api.route_inputs import Place
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.compiler.gc_pause import without_collecting
+from vswitchctl.text.surrogates import SURROGATE_REMEDY, find_surrogates
 
 MAX_BYTES_ON_EVENT_LOOP = 64 * 1024
 """A larger body is checked in a thread, so that it does not delay other requests."""
+
+_MAY_HAVE_SURROGATE = re.compile(rb"\\u[dD]|[\xed\x00]")
+"""Matches the start of a surrogate as an escape or in UTF-8, and any body in UTF-16 or UTF-32."""
 
 UNEXPECTED_BODY = {"loc": ("body",), "type": "unexpected_body", "msg": "this route takes no body"}
 
@@ -72,9 +79,24 @@ def _check_query(call: Call, request: Request) -> Response | None:
     places: list[Place] = [
         ("query", name) for name in request.query_params if name not in call.inputs.parameters
     ]
-    if not places:
+    errors = _errors_at(places) or _repetition_errors(call, request)
+    if not errors:
         return None
-    return problem_response(invalid_request_problem(call, _errors_at(places)), unread(request.headers))
+    return problem_response(invalid_request_problem(call, errors), unread(request.headers))
+
+
+def _repetition_errors(call: Call, request: Request) -> list[dict[str, Any]]:
+    errors = []
+    for name in sorted(request.query_params.keys() - call.inputs.repeatable):
+        values = set(request.query_params.getlist(name))
+        if len(values) > 1:
+            message = f"the parameter '{name}' takes one value, but the request has {len(values)}"
+            errors.append(_unclear_value(("query", name), message, "send one request for each value"))
+    return errors
+
+
+def _unclear_value(place: Place, message: str, remedy: str) -> dict[str, Any]:
+    return {"loc": place, "type": UNCLEAR_VALUE, "msg": message, "remedy": remedy}
 
 
 @without_collecting
@@ -91,6 +113,9 @@ def _check_body(call: Call, request: Request, body: bytes) -> Response | None:
     errors = _errors_at(list(islice(call.inputs.unknown_fields(data), MAX_UNKNOWN_NAMES)))
     if not errors and not takes_body and data not in (None, {}):
         errors = [UNEXPECTED_BODY]
+    if not errors and _MAY_HAVE_SURROGATE.search(body):
+        for path, message in islice(find_surrogates(data), MAX_UNKNOWN_NAMES):
+            errors.append(_unclear_value(("body", *path), message, SURROGATE_REMEDY))
     return problem_response(invalid_request_problem(call, errors)) if errors else None
 
 

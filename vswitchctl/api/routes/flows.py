@@ -12,7 +12,7 @@ from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, unreachable
-from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
+from vswitchctl.api.flow_unions import flows_of_queries, split_query
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import (
     LINK_HEADER_SCHEMA,
@@ -28,7 +28,6 @@ from vswitchctl.diagnostics.flows.would_match import ALIASES
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
-from vswitchctl.model.views.flow_structure import match_fields
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
 from vswitchctl.pipeline.fields import FIELDS
@@ -63,22 +62,27 @@ class FlowParameters(NamedTuple):
 
     query: FlowQuery
     requested_sort: FlowSort | None
-    after: Cursor | None
+    cursor: str | None
+    bridges: list[str]
+    ports: list[str]
 
 
 async def _query(
     bridge: Annotated[
-        str | None,
+        list[str] | None,
         Query(
-            description="Return only the flows of this bridge. Default: all bridges that vswitchctl manages."
+            description=(
+                "Return only the flows of this bridge. You can repeat this parameter. Default: all bridges "
+                "that vswitchctl manages."
+            )
         ),
     ] = None,
     table: Annotated[
-        str | None,
+        list[str] | None,
         Query(
             description=(
                 "Return only the flows of this table, given by name or number. Separate several tables "
-                "with commas."
+                "with commas, or repeat this parameter."
             )
         ),
     ] = None,
@@ -91,8 +95,13 @@ async def _query(
         Query(description="Return only the flows of this network, given as NAME or TOPOLOGY/NAME."),
     ] = None,
     port: Annotated[
-        str | None,
-        Query(description="Return only the flows of this endpoint (such as 'web1:eth0'), link or device."),
+        list[str] | None,
+        Query(
+            description=(
+                "Return only the flows of this endpoint (such as 'web1:eth0'), link or device. You can "
+                "repeat this parameter."
+            )
+        ),
     ] = None,
     entity: Annotated[
         str | None,
@@ -199,12 +208,10 @@ async def _query(
     ] = None,
 ) -> FlowParameters:
     query = FlowQuery(
-        bridge=bridge,
-        table=table,
+        table=",".join(table) if table else None,
         topology=topology,
         tenant=tenant,
         network=network,
-        port=port,
         entity=entity,
         acl=acl,
         rule=rule,
@@ -217,8 +224,12 @@ async def _query(
         window=window,
         has=tuple(map(_field_name, has or ())),
     )
-    after = None if cursor is None else place_of(cursor, sort)
-    return FlowParameters(query, requested_sort=sort, after=after)
+    if cursor is not None and sort not in (None, "table"):
+        raise UserError(
+            "pagination with `cursor` works only if the flows are sorted by table",
+            "omit the parameter `sort`",
+        )
+    return FlowParameters(query, requested_sort=sort, cursor=cursor, bridges=bridge or [], ports=port or [])
 
 
 def _field_name(text: str) -> str:
@@ -251,7 +262,7 @@ async def flows(
     waiting: WaitingDep,
     asked: Annotated[FlowParameters, Depends(_query)],
     fields: Annotated[
-        str | None,
+        list[str] | None,
         Query(
             description=(
                 "A comma-separated list of the fields to return for each flow. Example: "
@@ -274,13 +285,14 @@ async def flows(
     ] = False,
 ) -> Response:
     """List the OpenFlow flows, each with the entity, the rule and the file line that produced the flow."""
-    query, requested_sort, after = asked
+    query, requested_sort, cursor, bridges, ports = asked
     if format is None:
         format = "ndjson" if wants_lines(request) else "json"
     # By default, a stream of all flows is unsorted, so that it can begin before the last flow is read.
-    is_whole_list = query.limit is None and after is None
+    is_whole_list = query.limit is None and cursor is None
     if requested_sort is None and format == "ndjson" and is_whole_list:
         query = replace(query, sort="none")
+    queries = split_query(query, bridges, ports)
     reply_fields = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
     if structured:
         reply_fields |= STRUCTURED_FIELDS
@@ -288,13 +300,11 @@ async def flows(
     read_local = flow_reader.flows
 
     def answer() -> Response:
-        result = flows_of_hosts(request, read_local, query, after)
+        result = flows_of_queries(request, read_local, queries, cursor)
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
         if result.cursor is not None:
             headers |= next_link(request, result.cursor)
         views = result.views
-        if query.has:  # A host that runs 0.9.0 ignores this filter.
-            views = (view for view in views if match_fields(view.match).keys() >= set(query.has))
         lines = map(ofctl_line, views) if format == "ofctl" else _serialize_flows(views, reply_fields)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)
@@ -326,9 +336,9 @@ def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str])
     return StreamingResponse(chain(first_parts, parts), media_type=media_type, headers=headers)
 
 
-def _parse_fields(fields: str) -> set[str]:
+def _parse_fields(fields: list[str]) -> set[str]:
     valid_fields = list(FlowView.model_fields)
-    wanted = [name.strip() for name in fields.split(",") if name.strip()]
+    wanted = [name.strip() for name in ",".join(fields).split(",") if name.strip()]
     for name in wanted:
         if name not in valid_fields:
             raise UserError(

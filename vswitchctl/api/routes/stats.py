@@ -23,6 +23,7 @@ from vswitchctl.api.pagination import array, chunks, releasing_gil
 from vswitchctl.api.problems import http_problem
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.datapath_ids import PRINTED_DPID
 from vswitchctl.model.views.switch_stats import StatsFilter
 from vswitchctl.model.views.tokens import Role
 
@@ -94,9 +95,18 @@ def _parse_number(text: str, bits: int) -> int:
     return number
 
 
+def _parse_dpid(host: Host, text: str) -> int:
+    """Read a datapath ID as /stats/switches prints it, in decimal, or as /bridges does, in hexadecimal."""
+    if PRINTED_DPID.fullmatch(text):
+        may_be_decimal = text.isdecimal() and not text.startswith("0")
+        if not may_be_decimal or int(text, 16) in host.switch_stats.datapaths():
+            return int(text, 16)
+    return _parse_number(text, 64)
+
+
 def _answer(host: Host, kind: str, path: str, wanted: StatsFilter) -> Response:
     dpid_text, *number_texts = path.rstrip("/").split("/")
-    dpid = _parse_number(dpid_text, 64)
+    dpid = _parse_dpid(host, dpid_text)
     numbers = [
         _NAMED_NUMBERS[text] if text in _NAMED_NUMBERS else _parse_number(text, 32) for text in number_texts
     ]

@@ -17,10 +17,12 @@ from vswitchctl.cli.parsing.options import (
     DATA_FORMATS,
     command_arguments,
     declared_options,
+    refuse_repeated_options,
     split_words,
     take_leading_formats,
 )
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.text.surrogates import find_surrogates
 
 LEADING_FORMATS: Final = "vswitchctl.leading_formats"
 """The key in `ctx.meta` for the format options that precede the command, as in `vswitchctl --json status`."""
@@ -116,6 +118,7 @@ class Command(TyperCommand):
         args = [*ctx.meta.pop(LEADING_FORMATS, ()), *args]
         try:
             args, wants_yaml = command_arguments(self, args)
+            refuse_repeated_options(self, args, until_argument=not ctx.allow_interspersed_args)
             if wants_yaml:
                 context.invocation(ctx).yaml = True
         except UserError:
@@ -140,7 +143,13 @@ class Command(TyperCommand):
 
     def invoke(self, ctx: Any) -> Any:
         with yaml_instead_of_json(context.invocation(ctx).yaml):
-            return self._run(ctx)
+            try:
+                return self._run(ctx)
+            except ValueError as error:
+                # Python turns bytes that are not UTF-8 into surrogates, which only a file name may contain.
+                if "surrogates not allowed" in str(error) and any(find_surrogates(ctx.params)):
+                    raise UserError("an argument is not valid UTF-8", "type the argument again") from error
+                raise
 
     def _run(self, ctx: Any) -> Any:
         ambiguous_filter = _find_ambiguous_filter(ctx)
@@ -202,6 +211,7 @@ class Group(TyperGroup):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:
             args, format_options = take_leading_formats(self, args)
+            refuse_repeated_options(self, args, until_argument=True)
             ctx.meta.setdefault(LEADING_FORMATS, []).extend(format_options)
             if not args and self.no_args_is_help:
                 print_document(ctx.get_help())

@@ -24,6 +24,9 @@ TAKES_FILE_OPTION: Final = ("validate", "plan", "apply", "convert", "graph", "ve
 `destroy` is not listed, because users may expect `destroy -f` to mean "force".
 """
 
+OVERRIDABLE_OPTIONS: Final = ("wait", "timeout", "limit", "interval", "window", "sort", "form")
+"""These options select no objects, so a later value may override the one in a shell alias or a script."""
+
 OPTION_ADVICE: Final = {
     ("apply", "--dry-run"): "to see what would change, use: vswitchctl plan FILE",
     ("apply", "-auto-approve"): "to apply without confirmation, add --yes",
@@ -89,6 +92,27 @@ def _takes_value(option: str, options: dict[str, Any]) -> bool:
     if option in options:
         return not (options[option].is_flag or options[option].count)
     return option in (*FORMAT_OPTIONS, *FILE_OPTIONS)
+
+
+def refuse_repeated_options(command: Any, arguments: Sequence[str], *, until_argument: bool) -> None:
+    """Raise UserError if an option that takes one value has several, of which Click would keep the last.
+
+    With `until_argument`, the words from the first positional argument on belong to another command.
+    """
+    options = declared_options(command)
+    values: dict[str, str] = {}
+    for word in split_words(arguments, options):
+        if word.option is None and until_argument:
+            return
+        option = options.get(word.option or "")
+        if option is None or option.multiple or word.value is None or option.name in OVERRIDABLE_OPTIONS:
+            continue
+        first = values.setdefault(option.name, word.value)
+        if first != word.value:
+            raise UserError(
+                f"the option {word.option} takes one value, but it has '{first}' and '{word.value}'",
+                "give the option only once",
+            )
 
 
 def requested_format(word: Word, options: dict[str, Any]) -> str:

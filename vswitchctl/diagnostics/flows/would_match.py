@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.actions import OFPP_LOCAL
 from vswitchctl.pipeline.field_text import FRAGMENTS, is_ipv4, is_ipv6
 from vswitchctl.pipeline.fields import EXPERIMENTER, FIELDS, HAS_MASK, Field
 from vswitchctl.pipeline.registers import REGISTERS
@@ -240,21 +241,26 @@ def _parse_value(field: Field, text: str) -> MaskedValue:
         if field.length == _MAC_BYTES:
             return _parse_mac(text)
         if is_ipv4(field):
-            return _network(
-                IPv4Network(text, strict=False) if "/" in text else IPv4Network(IPv4Address(text))
-            )
+            return _parse_address(text, IPv4Address, IPv4Network)
         if is_ipv6(field):
-            return _network(
-                IPv6Network(text, strict=False) if "/" in text else IPv6Network(IPv6Address(text))
-            )
+            return _parse_address(text, IPv6Address, IPv6Network)
     except (ValueError, KeyError) as error:
         raise UserError(
             f"{field.name}={text}: {error}", "for the fields and their formats, run: man ovs-fields"
         ) from error
-    return _parse_masked_integer(field.name, text, field.bits)
+    is_local_port = field is f.IN_PORT and text.upper() == "LOCAL"
+    return _parse_masked_integer(field.name, str(OFPP_LOCAL) if is_local_port else text, field.bits)
 
 
-def _network(network: IPv4Network | IPv6Network) -> MaskedValue:
+def _parse_address(
+    text: str, address_type: type[IPv4Address | IPv6Address], network_type: type[IPv4Network | IPv6Network]
+) -> MaskedValue:
+    """Parse an IP address with an optional prefix length, or with a mask of any bits (ovs-fields(7))."""
+    address, slash, mask = text.partition("/")
+    if slash and not mask.isdecimal():
+        mask_bits = int(address_type(mask))
+        return MaskedValue(int(address_type(address)) & mask_bits, mask_bits)
+    network = network_type(text, strict=False)
     return MaskedValue(int(network.network_address), int(network.netmask))
 
 

@@ -1,0 +1,98 @@
+"""List the flows of several bridges or ports, with one query of all hosts for each.
+
+Every name is thus checked like a single one, and hosts of older releases get only queries that they know.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from itertools import islice
+
+from fastapi import Request
+
+from vswitchctl.api.flow_pages import Flows, LocalFlowReader, flows_of_hosts, is_paged, merged, place_of
+from vswitchctl.api.pagination import decoded, encoded, invalid_cursor_error
+from vswitchctl.errors import UserError
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
+
+MAX_QUERIES = 32
+"""The most combinations of a bridge and a port in one request, each of which needs a thread."""
+
+
+def split_query(query: FlowQuery, bridges: Sequence[str], ports: Sequence[str]) -> list[FlowQuery]:
+    """Return a copy of a query for each combination of a bridge and a port."""
+    queries = []
+    for bridge in dict.fromkeys(bridges or [None]):
+        for port in dict.fromkeys(ports or [None]):
+            if len(queries) == MAX_QUERIES:
+                raise UserError(
+                    f"the query has more than {MAX_QUERIES} combinations of a bridge and a port",
+                    "divide it into several requests, or filter by topology or network",
+                )
+            queries.append(replace(query, bridge=bridge, port=port))
+    return queries
+
+
+def flows_of_queries(
+    request: Request, read_local: LocalFlowReader, queries: Sequence[FlowQuery], cursor: str | None
+) -> Flows:
+    """Return the flows that match any of the results of `split_query`, starting at a pagination cursor."""
+    first = queries[0]
+    if len(queries) == 1:
+        return _flows_after(request, read_local, first, cursor)
+    start, start_cursor = (0, "") if cursor is None else decoded(cursor, (int, str))
+    if not 0 <= start < len(queries):
+        raise invalid_cursor_error()
+
+    def read(number: int) -> Flows:
+        is_resumed = number == start and start_cursor
+        return _flows_after(request, read_local, queries[number], start_cursor if is_resumed else None)
+
+    # The queries run together, so that they measure rates in the same window.
+    numbers = range(start, len(queries))
+    with ThreadPoolExecutor(len(numbers), thread_name_prefix="flows") as pool:
+        parts = list(pool.map(read, numbers))
+    missing: dict[str, str] = {}
+    for part in parts:
+        missing |= part.missing
+    if not is_paged(first):
+        views = merged([part.views for part in parts], first.sort)
+        may_overlap = any(query.port != first.port for query in queries)
+        return Flows(islice(_distinct(views) if may_overlap else views, first.limit), None, missing)
+
+    # A page lists the flows of one query after those of the other.
+    page: list[FlowView] = []
+    for number, part in zip(numbers, parts, strict=True):
+        room = (first.limit or 0) - len(page)
+        found = list(part.views)
+        next_cursor = part.cursor
+        if found and not room:
+            found, next_cursor = [], ""
+        elif len(found) > room:
+            # Cutting the reply short would make its cursor wrong.
+            shorter = flows_of_hosts(request, read_local, replace(queries[number], limit=room), None)
+            found, next_cursor = list(shorter.views), shorter.cursor
+        page += found
+        if next_cursor is not None:
+            return Flows(_distinct(page), encoded([number, next_cursor]), missing)
+    return Flows(_distinct(page), None, missing)
+
+
+def _flows_after(
+    request: Request, read_local: LocalFlowReader, query: FlowQuery, cursor: str | None
+) -> Flows:
+    after = None if cursor is None else place_of(cursor)
+    return flows_of_hosts(request, read_local, query, after)
+
+
+def _distinct(views: Iterable[FlowView]) -> Iterator[FlowView]:
+    """Yield each flow once, although it may concern several of the ports."""
+    seen = set()
+    for view in views:
+        identity = view.host, view.bridge, view.table_id, view.priority, view.match
+        if identity not in seen:
+            seen.add(identity)
+            yield view
