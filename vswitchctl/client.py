@@ -28,12 +28,14 @@ from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.model.views.verify import VerifyRequest, VerifyView
+from vswitchctl.planning.change_findings import as_warning
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.drawn_graph import OVERRIDDEN_EDGE
 from vswitchctl.topology.formats.networkx_io import require_graph
+from vswitchctl.topology.validate import reading_warnings, validate_submitted
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -45,8 +47,12 @@ Source: TypeAlias = "TopologyBuilder | Topology | nx.Graph | Path | str"
 
 V = TypeVar("V", bound=View)
 R = TypeVar("R", bound=BaseModel)
+W = TypeVar("W", PlanView, OperationView)
 
 WAIT = scaled(120.0)
+
+_CONDITIONS = ("match", "has")
+"""A flow must fulfil all items of these filters, so an empty list rightly selects every flow."""
 
 
 class Client:
@@ -82,24 +88,37 @@ class Client:
         self._cleanup.close()
 
     def plan(self, topology: Source) -> PlanView:
-        """Return what `apply` would change, including its effect on traffic."""
+        """Return what `apply` would change, including its effect on traffic and all warnings."""
+        document = _load(topology)
         with self._all_hosts():
-            return self._api.plan(_document(topology), impact=True)
+            plan = self._api.plan(_submitted(document), impact=True)
+        unknown_to_daemon = [as_warning(finding) for finding in reading_warnings(document)]
+        return _with_findings(plan.with_warnings(*unknown_to_daemon), document)
 
     def apply(
         self, topology: Source, *, expected_generation: int | None = None, wait: float = WAIT
     ) -> OperationView:
         """Apply a topology without asking, and wait until all hosts have configured it."""
-        document = _document(topology)
-        return _finished(self._api.apply(document, expected_generation=expected_generation, wait=wait))
+        document = _load(topology)
+        operation = self._api.apply(_submitted(document), expected_generation=expected_generation, wait=wait)
+        return _with_findings(_finished(operation), document)
 
     def destroy(self, name: str, *, wait: float = WAIT) -> OperationView:
         """Delete a topology, and wait until all hosts have removed it."""
         return _finished(self._api.destroy(name, wait=wait))
 
     def flows(self, **filters: Any) -> tuple[FlowView, ...]:
-        """Return flows with their counters. The filters are the parameters of GET /flows."""
-        return self._list("/flows", FlowView, structured=True, **filters)
+        """Return flows with their counters. The filters are the parameters of GET /flows.
+
+        With `fields`, a flow has only those attributes.
+        """
+        if filters.get("fields") is None:
+            return self._list("/flows", FlowView, **{"structured": True, **filters})
+        flows = self._list("/flows", FlowView, **filters)
+        for flow in flows:
+            for name in FlowView.model_fields.keys() - flow.model_fields_set:
+                del vars(flow)[name]
+        return flows
 
     def groups(self, bridge: str | None = None) -> tuple[FlowGroupView, ...]:
         return self._list("/flows/groups", FlowGroupView, bridge=bridge)
@@ -149,6 +168,10 @@ class Client:
         return graph
 
     def _list(self, path: str, kind: type[V], **query: Any) -> tuple[V, ...]:
+        for name, value in query.items():
+            is_empty_list = isinstance(value, list | tuple | set | frozenset) and not value
+            if is_empty_list and name not in _CONDITIONS:
+                raise UserError(f"the list '{name}' is empty", "omit the argument if you mean all values")
         with self._all_hosts():
             return self._api.list(path, kind, **query)
 
@@ -162,9 +185,10 @@ class Client:
             raise Unreachable(f"some hosts did not reply ({reasons})", "run: vswitchctl status")
 
 
-def _document(source: Source) -> TopologyDocument:
+def _load(source: Source) -> Document:
     if isinstance(source, Topology):
-        return TopologyDocument(topology=source)
+        warnings = (finding for finding in validate_submitted(source) if finding.severity == "warning")
+        return Document(source, findings=tuple(warnings))
     if isinstance(source, TopologyBuilder):
         document = source.document()
     elif isinstance(source, Path | str):
@@ -172,9 +196,19 @@ def _document(source: Source) -> TopologyDocument:
     else:
         document = load_networkx(source)
         _refuse_overridden_edges(document)
-        return TopologyDocument(topology=require_graph(document))
+        return Document(require_graph(document), findings=document.findings)
     _refuse_overridden_edges(document)
+    return document
+
+
+def _submitted(document: Document) -> TopologyDocument:
     return TopologyDocument(topology=document.require(), sources=document.sources)
+
+
+def _with_findings(reply: W, document: Document) -> W:
+    """Add the warnings of a document, because the daemon receives only its topology."""
+    findings = (*map(str, document.warnings), *reply.findings)
+    return reply.model_copy(update={"findings": findings})
 
 
 def _refuse_overridden_edges(document: Document) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import networkx as nx
 import pytest
 
 from tests.support import documents
@@ -19,7 +20,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.equal_paths import LEAF_SPINE, fabric
 from tests.support.traffic.pings import until_pinged
 from vswitchctl.client import Client
-from vswitchctl.errors import InvalidTopology, UserError
+from vswitchctl.errors import InvalidTopology, NotFound, UserError
 from vswitchctl.topology import TopologyBuilder
 
 TOPOLOGY = """
@@ -202,10 +203,88 @@ def test_the_client_reads_structured_values(stats: Stats) -> None:
     assert "match_fields" not in stats.stack.get("/flows?limit=1")[0]
 
 
+def test_a_flow_has_only_the_requested_fields(stats: Stats) -> None:
+    with Client(socket=stats.stack.run_dir / "api.sock") as client:
+        (flow,) = client.flows(fields=["packets", "table"], limit=1)
+    assert flow.model_dump().keys() == {"packets", "table"}
+    assert not hasattr(flow, "priority")
+
+
+def test_a_repeated_filter_selects_all_its_values(stats: Stats) -> None:
+    with Client(socket=stats.stack.run_dir / "api.sock") as client:
+
+        def select(**filters: Any) -> list[tuple[int, int, str]]:
+            return sorted((flow.table_id, flow.priority, flow.match) for flow in client.flows(**filters))
+
+        for name, values in (("table", ["0", "200"]), ("port", ["web", "pc", "web:eth0"])):
+            each = [set(select(**{name: value})) for value in values]
+            assert each[0] != each[1]
+            assert select(**{name: values}) == sorted(set.union(*each))
+        with pytest.raises(NotFound, match="br1"):
+            select(bridge=["br0", "br1"])
+        with pytest.raises(UserError, match="'bridge' is empty"):
+            select(bridge=[])
+        with pytest.raises(UserError, match="'network' takes one value"):
+            select(network=["lan", "other"])
+
+
+def test_a_route_takes_the_datapath_id_as_the_list_of_bridges_prints_it(stats: Stats) -> None:
+    (bridge,) = stats.stack.get("/bridges")
+    assert list(stats.http.get(f"http://localhost/stats/desc/{bridge['dpid']}").json()) == [str(stats.dpid)]
+
+
 def test_the_script_of_the_guide_reads_the_rule(stats: Stats) -> None:
     (block,) = documents.blocks("sh", "docs/how-to/query-flows.md")
     script = block.text.replace("/run/vswitchctl/", f"{stats.stack.run_dir}/")
     assert '"nw_proto": 6' in run("sh", "-ec", script)
+
+
+def test_the_pages_of_several_bridges_list_each_flow_once(shared: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "three.yaml"
+    nodes: dict[str, Any] = {f"t{number}": {"kind": "bridge"} for number in (1, 2, 3)}
+    for bridge in ("t1", "t3"):
+        interfaces = {"eth0": {"network": "lan"}}
+        nodes[f"on-{bridge}"] = {"kind": "namespace", "bridge": bridge, "interfaces": interfaces}
+    links = [{"ends": ["t1", "t2"]}, {"ends": ["t2", "t3"]}]
+    file.write_text(json.dumps({"name": "three", "networks": {"lan": {}}, "nodes": nodes, "links": links}))
+    shared.apply(file)
+    fields = "fields=bridge,table,priority,match"
+    first = shared.get(f"/flows?bridge=t1&{fields}")
+    expected = first + shared.get(f"/flows?bridge=t3&{fields}")
+    assert shared.get(f"/flows?bridge=t1&bridge=t3&{fields}") == expected
+    with shared.http() as http:
+        for limit in (len(first) - 1, len(first), len(first) + 1, len(expected)):
+            reply = http.get(f"/flows?bridge=t1&bridge=t3&{fields}&limit={limit}")
+            listed = reply.json()
+            while "next" in reply.links:
+                assert len(reply.json()) == limit
+                reply = http.get(f"http://localhost{reply.links['next']['url']}")
+                listed += reply.json()
+            assert listed == expected
+    with Client(socket=shared.run_dir / "api.sock") as client:
+        client.destroy("three")
+
+
+def test_the_client_reports_the_warnings_of_validate(shared: Stack, tmp_path: Path) -> None:
+    graph = nx.Graph(name="weights")
+    graph.add_nodes_from(["w1", "w2", "w3"], kind="bridge")
+    graph.add_weighted_edges_from([("w1", "w2", 1), ("w2", "w3", 10)])
+    file = tmp_path / "weights.graphml"
+    nx.write_graphml(graph, file)
+    with Client(socket=shared.run_dir / "api.sock") as client:
+        with pytest.warns(UserWarning, match="weights are ignored"):
+            plan = client.plan(graph)
+        for texts in (plan.warnings, plan.findings, client.plan(file).warnings, client.apply(file).findings):
+            assert sum("weights are ignored" in text for text in texts) == 1
+        assert client.plan(client.graph("weights")).findings == ()
+        client.destroy("weights")
+
+
+def test_a_filter_reads_each_match_as_it_is_printed(stats: Stats) -> None:
+    for match in {flow["match"] for flow in stats.stack.get("/flows?bridge=br0")}:
+        found = stats.http.get("/flows", params={"bridge": "br0", "match": match, "fields": "match"})
+        assert found.status_code == 200, found.text
+        assert {"match": match} in found.json()
 
 
 def test_every_route_reads_the_groups_of_equal_paths(shared: Stack, tmp_path: Path) -> None:
