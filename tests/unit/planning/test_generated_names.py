@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.errors import Conflict
-from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.device_names import device_name, underlay_bridge
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import network_bridge
 from vswitchctl.model.state.resources import (
@@ -20,6 +20,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.refuse import refuse_conflicts
+from vswitchctl.topology import load_text
 
 MAC = "52:54:00:00:00:01"
 WEB = {"network": "web"}
@@ -103,6 +104,33 @@ def test_a_node_cannot_have_the_name_of_a_dhcp_namespace(external: bool) -> None
 def test_the_name_is_free_on_another_host_and_a_similar_name_is_free_here() -> None:
     check(stored("second", {VETH: {"kind": "bridge"}}, home="hv2"), FIRST)
     check(stored("second", {"br-abcdef": {"kind": "bridge"}, "br-host": {"kind": "bridge"}}), FIRST)
+
+
+def site(name: str, underlay: str, nodes: str = "") -> Stored:
+    text = f"""
+name: {name}
+hosts:
+  hv1: {{address: 192.0.2.1/24, underlay: eth1}}
+  hv2: {{address: 192.0.2.2/24, underlay: {underlay}}}
+networks: {{web: {{subnets: 10.1.0.0/24, dhcp: true}}}}
+nodes: {{{name}1: {{kind: bridge, host: hv1}}, {name}2: {{kind: bridge, host: hv2}}, {nodes}}}
+links: [{{ends: [{name}1, {name}2], kind: vxlan, port: {4789 + len(name)}}}]
+"""
+    return Stored(load_text(text).require(), 1, {}, home="hv1")
+
+
+def test_the_names_on_every_host_count() -> None:
+    endpoint = "a: {kind: namespace, bridge: first2, interfaces: {eth0: {network: web}}}"
+    first = site("first", "eth1", endpoint)
+    veth = device_name("first", "a:eth0", "first2")
+    check(site("second", "eth1", f"{veth}: {{kind: bridge, host: hv1}}"), first)
+    for second in (
+        site("second", veth),
+        site("second", "eth1", f"{veth}: {{kind: bridge, host: hv2}}"),
+        site("second", "eth2", f"{underlay_bridge('eth1')}: {{kind: bridge, host: hv2}}"),
+    ):
+        with pytest.raises(Conflict, match="generates that name"):
+            check(second, first)
 
 
 def test_topologies_that_already_collide_can_still_be_changed() -> None:
