@@ -261,7 +261,7 @@ class OvsdbDriver:
             return read_queues(self._database.remote, bridges)
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
-        """Set the UDP timeouts for NAT on the given conntrack zones, and remove them from other zones.
+        """Set the timeouts for NAT on the given conntrack zones, and remove them from other zones.
 
         `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
         """

@@ -23,7 +23,7 @@ from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, Transaction
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import Identity, read_columns
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
+from vswitchctl.model.state.conntrack import HALF_CLOSED_TIMEOUT, UDP_TIMEOUT, TimeoutResult
 from vswitchctl.runtime.time_scale import scaled
 
 MARK: Final = "vswitchctl-timeouts"
@@ -34,7 +34,12 @@ All topologies on a host share these rows.
 
 WRITE_TIMEOUT: Final = scaled(10.0)
 
-_TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UDP_TIMEOUT)
+_TIMEOUTS: Final = {
+    "udp_first": UDP_TIMEOUT,
+    "udp_single": UDP_TIMEOUT,
+    "udp_multiple": UDP_TIMEOUT,
+    "tcp_close_wait": HALF_CLOSED_TIMEOUT,
+}
 
 
 class ZoneTimeouts:

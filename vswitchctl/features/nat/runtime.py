@@ -1,4 +1,4 @@
-"""Set the UDP timeouts of NAT, copy connections to the standby host, and check the targets of forwards."""
+"""Set the timeouts of NAT, copy connections to the standby host, and check the targets of forwards."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Extend the 30-second idle timeout of UDP connections through NAT, as RFC 4787 requires.
+"""Extend the idle timeouts of UDP and half-closed TCP connections through NAT, as RFC 4787 and 5382 require.
 
-The conntrack zones of the topology's ACLs get the longer timeout too, so that ACLs do not drop late replies.
+The conntrack zones of the topology's ACLs get the longer timeouts too, so that ACLs do not drop late replies.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _Table = tuple[str, str]
 
 @derived(*GRAPH, stored=("zones", "home"))
 def zones_with_nat(stored: Stored, host: str) -> frozenset[int]:
-    """Return the conntrack zones that need a longer UDP timeout because their topology uses NAT.
+    """Return the conntrack zones that need longer timeouts because their topology uses NAT.
 
     The zones of VMs on other hosts are included, because those VMs may migrate to this host.
     """
@@ -35,7 +35,7 @@ def zones_with_nat(stored: Stored, host: str) -> frozenset[int]:
 class NatTimeouts(HostSetting[_Table, frozenset[int]]):
     """Gives the zones of each topology with NAT a timeout policy in Open vSwitch's database."""
 
-    name = "the UDP timeouts of NAT"
+    name = "the timeouts of NAT"
     check_interval = 30.0  # The daemon is not notified if another program changes the timeouts.
 
     def __init__(self, ovs: Ovs) -> None:

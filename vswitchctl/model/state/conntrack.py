@@ -52,6 +52,13 @@ TOLD = 64
 UDP_TIMEOUT = 150
 """The idle timeout for UDP through NAT, in seconds. RFC 4787 (REQ-5) requires at least 120."""
 
+HALF_CLOSED_TIMEOUT = 900
+"""The idle timeout for a TCP connection through NAT that one side has closed, in seconds.
+
+RFC 5382 (REQ-5) requires at least 240, but the kernel's default is 60. This value is the default of the
+userspace datapath (lib/conntrack-tp.c). Fully closed connections keep their short timeouts.
+"""
+
 
 class TimeoutResult(NamedTuple):
     """The result of setting the timeouts of conntrack zones."""
