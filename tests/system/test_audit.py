@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-import struct
 from pathlib import Path
 
 import pytest
@@ -29,12 +28,12 @@ from tests.support.scenarios.audit import (
     udp,
 )
 from tests.support.traffic.pings import pings, until_pinged
+from tests.support.traffic.sctp import SCTP_INIT, SCTP_INIT_ACK, SCTP_TAG, sctp
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.both_datapaths
 
 EXPERIMENTAL_PROTOCOL, EXPERIMENTAL_ETHERTYPE = 253, 0x88B5
-SCTP_INIT, SCTP_INIT_ACK, SCTP_TAG = 1, 2, 7
 MIXED_RULES = yaml.safe_load("""
 - {direction: in, action: deny, protocol: tcp, ports: [21000], stateful: false}
 - {direction: in, action: reject, protocol: udp, ports: [22000], stateful: false}
@@ -80,18 +79,6 @@ def test_suggested_rules_allow_the_next_reply_to_a_multicast_request(stack: Stac
     assert "changes with each use: udp from 10.2.0.12" in " ".join(result.stderr.split())
     apply(stack, tmp_path, tiers((), db=DENY_ALL), result.stdout)
     discover(33000)
-
-
-def sctp(source_port: int, destination_port: int, tag: int, chunk_type: int) -> bytes:
-    """Return a valid INIT or INIT ACK (RFC 9260 section 3), because the kernel's conntrack checks it."""
-    packet = struct.pack("!HHII", source_port, destination_port, tag, 0)
-    packet += struct.pack("!BxHIIHHI", chunk_type, 20, SCTP_TAG, 1500, 1, 1, 1)
-    crc = 0xFFFFFFFF  # CRC32c, RFC 9260 appendix A
-    for octet in packet:
-        crc ^= octet
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
-    return packet[:8] + (crc ^ 0xFFFFFFFF).to_bytes(4, "little") + packet[12:]
 
 
 def exchange_raw(protocol: int) -> None:

@@ -25,6 +25,7 @@ import re
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from vswitchctl.model.datapath_limits import DEPTH, LOOKUPS, MAX_LOOKUPS, Limit
 from vswitchctl.model.group import OUR_GROUPS
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import (
@@ -77,13 +78,16 @@ _GROUP = re.compile(r"group:(\d+)$")
 _BUCKET = re.compile(r"bucket (\d+)$")
 _OWN_EXITS = frozenset({(BOND.id, "NORMAL"), (UNDERLAY.id, "LOCAL")})
 """The tables and actions with which our flows hand a frame to a bond or to the host, where a trace ends."""
+_LIMIT_WARNINGS = {"over max translation depth": DEPTH, f"over {MAX_LOOKUPS} resubmit actions": LOOKUPS}
+"""The words with which a trace stops at a limit (xlate_resubmit_resource_check in ofproto-dpif-xlate.c)."""
 
 
 class TraceStep(NamedTuple):
     """One table lookup in a trace, with the flow that the packet matched.
 
     `priority` is None if no flow matched. `actions` lists the actions in the order of execution. If the flow
-    uses a group, `bucket` is the ID of the chosen bucket, whose actions are included.
+    uses a group, `bucket` is the ID of the chosen bucket, whose actions are included. `exceeded` is the
+    limit at which Open vSwitch stopped in this step, if any.
     """
 
     bridge: str
@@ -93,6 +97,7 @@ class TraceStep(NamedTuple):
     cookie: int
     actions: tuple[str, ...]
     bucket: int | None = None
+    exceeded: Limit | None = None
 
 
 def uses_own_group(step: TraceStep) -> bool:
@@ -254,13 +259,18 @@ class _TraceParser:
             if rule:
                 self._read_rule(rule)
             elif text.startswith(">>"):
-                # A line with ">>" is a warning. This one cancels the output that precedes it.
-                if "skipping output" in text and self.outputs:
-                    self.outputs.pop()
+                self._read_warning(text)
             elif bucket := _BUCKET.match(text):
                 self._enter_bucket(int(bucket[1]))
             else:
                 self._read_action(text, indent)
+
+    def _read_warning(self, text: str) -> None:
+        if "skipping output" in text and self.outputs:
+            self.outputs.pop()  # The warning cancels the output that precedes it.
+        for words, limit in _LIMIT_WARNINGS.items():
+            if words in text and self.steps:
+                self.steps[-1] = self.steps[-1]._replace(exceeded=limit)
 
     def _track_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> None:
         """Set `mirror_indent` while the lines are about a copy for a declared sensor, not about the packet.

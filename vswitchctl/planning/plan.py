@@ -27,6 +27,7 @@ from vswitchctl.model.views.warnings import WarningView, merge_warnings
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.budgets import with_budgets
 from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
+from vswitchctl.planning.datapath_warnings import datapath_warnings
 from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
 from vswitchctl.planning.feature_hooks import HostChange, HostCheck, HostPlan, PlanHooks, SwitchAccess
@@ -315,6 +316,7 @@ class Planner:
         local_topology = self._local_part(topology, candidate)
         warnings = list(topology_warnings(topology, local_topology, host.netlink, host.facts))
         warnings += unreachable_address_warnings(local_topology, host.netlink, host.ovs)
+        warnings += datapath_warnings(topology, plan.desired, self._loop.ovs.version)
         for entity, text in external_bridges(topology):
             warnings.append(WarningView(code="external-bridge", entity=entity, message=text))
         for hooks in self._features:

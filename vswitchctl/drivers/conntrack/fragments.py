@@ -8,10 +8,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-# The default and the lowest allowed value of Open vSwitch's minimum IPv4 fragment size. Conntrack rejects
-# smaller fragments, except for the last fragment of a packet. Both sizes include the IP header.
+from vswitchctl.model.datapath_limits import MIN_FRAGMENT_BYTES
+
+# The default of Open vSwitch's minimum IPv4 fragment size, including the IP header. Conntrack rejects smaller
+# fragments, except for the last fragment of a packet.
 DEFAULT_MIN_FRAGMENT_BYTES = 1200
-LOWEST_MIN_FRAGMENT_BYTES = 400
 
 _DATAPATH = "netdev@ovs-netdev"
 
@@ -27,4 +28,4 @@ def has_default_fragment_size(appctl: Callable[..., str]) -> bool:
 
 def allow_small_fragments(appctl: Callable[..., str]) -> None:
     """Lower the minimum IPv4 fragment size as far as possible. Raises Unreachable and UserError."""
-    appctl("dpctl/ipf-set-min-frag", _DATAPATH, "v4", str(LOWEST_MIN_FRAGMENT_BYTES))
+    appctl("dpctl/ipf-set-min-frag", _DATAPATH, "v4", str(MIN_FRAGMENT_BYTES))

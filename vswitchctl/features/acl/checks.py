@@ -9,9 +9,11 @@ from itertools import product
 from vswitchctl.features.acl.audit.checks import check_audit_has_acls
 from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_policy_notes
 from vswitchctl.features.dns_rules.checks import check_name_user
+from vswitchctl.model.datapath_limits import SCTP_PORTS
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.ip_protocols import SCTP
 from vswitchctl.model.topology import Group, Interface, Namespace, Topology, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject, placed_interfaces
@@ -23,9 +25,6 @@ from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.dns_names import names_by_acl
 from vswitchctl.topology.queries.outside_peer import inside_networks
 from vswitchctl.topology.queries.vm_references import peer_ends, peer_members, tenant_of
-
-PROTOCOLS_WITHOUT_PORT_TRACKING = ("sctp", 132)
-"""The userspace datapath tracks SCTP connections by IP address only, and ignores their ports."""
 
 IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
 """The protocol numbers of IPv6 extension headers (RFC 8200 section 4.1).
@@ -87,13 +86,10 @@ def _check_acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Is
 
 def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
     peer_path: Path = (*path, "from" if rule.direction == "in" else "to")
-    if rule.stateful and rule.protocol in PROTOCOLS_WITHOUT_PORT_TRACKING:
+    if rule.stateful and rule.protocol in ("sctp", SCTP):
         yield Issue(
             (*path, "protocol"),
-            (
-                "an SCTP rule cannot be stateful, because connection tracking in the userspace datapath "
-                "ignores SCTP ports"
-            ),
+            f"an SCTP rule cannot be stateful, because {SCTP_PORTS.reason}",
             "add 'stateful: false', and write one rule for each direction",
         )
     if rule.protocol in IPV6_EXTENSIONS:

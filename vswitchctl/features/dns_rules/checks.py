@@ -15,8 +15,7 @@ from vswitchctl.topology.queries.dns_names import names_by_acl, resolves_names
 MAX_NAMES: Final = 500
 """The ACLs of one interface may list this many names.
 
-Each name costs a resubmit, and Open vSwitch drops a packet after 4,096 (MAX_RESUBMITS in
-ofproto/ofproto-dpif-xlate.c).
+Each name costs one of the `MAX_LOOKUPS` that Open vSwitch allows (see `model/datapath_limits.py`).
 """
 
 

@@ -6,12 +6,11 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.features.qos.checks_guaranteed_rates import check_guaranteed_rates, may_be_kernel
 from vswitchctl.features.qos.guaranteed_rates import (
-    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
-    NO_QUEUES_REMEDY,
     find_unsupported_queues,
 )
 from vswitchctl.features.qos.stand_ins import declared_name, with_stand_ins
+from vswitchctl.model.datapath_limits import MAX_QUEUE_RATE, QUEUES
 from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.identifiers import split_end
@@ -132,9 +131,9 @@ def check_queue_datapaths(subject: Subject) -> Iterator[Issue]:
         message = f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES_REASON}"
         placed = users.get(name)
         if placed is None:
-            yield Issue(("nodes", name, "rate"), message, NO_QUEUES_REMEDY)
+            yield Issue(("nodes", name, "rate"), message, QUEUES.remedy)
         else:
-            yield Issue((*placed.path, "qos"), message, NO_QUEUES_REMEDY, placed.severity)
+            yield Issue((*placed.path, "qos"), message, QUEUES.remedy, placed.severity)
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:

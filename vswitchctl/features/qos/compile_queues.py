@@ -11,19 +11,16 @@ from vswitchctl.compiler.layout_parts import host_layout
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring, datapath_type
 from vswitchctl.features.qos.guaranteed_rates import (
-    FAST_UPLINK_REMEDY,
-    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
-    NO_QUEUES_REMEDY,
     attachments,
     entity_of,
     find_unsupported_queues,
     guaranteed_rate,
-    has_slow_queues,
     may_have_queues,
     queue_rate,
     queued_ports,
 )
+from vswitchctl.model.datapath_limits import MAX_QUEUE_RATE, QUEUE_RATE, QUEUES
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec, rate_text
 from vswitchctl.model.state.resources import Facts, Owner, PortKey, Remark
@@ -72,7 +69,7 @@ def _queues(
     facts = Facts(system_datapath=system_datapath)
 
     def on_kernel(bridge: Bridge) -> bool:
-        return datapath_type(bridge, facts) == "system"
+        return not QUEUES.applies(datapath_type(bridge, facts))
 
     with_incoming_vms, _ = expected(topology, local, host)
     ports = attachments(with_incoming_vms)
@@ -82,11 +79,11 @@ def _queues(
         node = topology.nodes.get(port.end)
         # The default of Open vSwitch 3.1 is wrong for most link speeds (netdev_features_to_bps).
         rate = port.rate_on(node.interfaces if isinstance(node, Uplink) else (), speeds)
-        if rate > MAX_QUEUE_RATE and has_slow_queues(ovs_version):
+        if rate > MAX_QUEUE_RATE and QUEUE_RATE.applies("system", ovs_version):
             remarks[Owner(topology.name, entity_of(port.end))] = Remark(
                 "in-sync",
                 f"the uplink sends at most 34gbit instead of {rate_text(rate)}, because this version of Open "
-                f"vSwitch has no faster queues; {FAST_UPLINK_REMEDY}",
+                f"vSwitch has no faster queues; {QUEUE_RATE.remedy}",
             )
             rate = MAX_QUEUE_RATE
         guarantees = (
@@ -96,7 +93,7 @@ def _queues(
         specs[ports[port.end], port.end] = QueuesSpec(rate, tuple(sorted(guarantees)))
     for end, bridge in find_unsupported_queues(local, on_kernel):
         remarks[Owner(topology.name, entity_of(end))] = Remark(
-            "failed", f"bridge '{bridge}': {NO_QUEUES_REASON}; {NO_QUEUES_REMEDY}"
+            "failed", f"bridge '{bridge}': {NO_QUEUES_REASON}; {QUEUES.remedy}"
         )
     return _Queues(specs, remarks)
 

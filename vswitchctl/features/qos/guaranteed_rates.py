@@ -10,40 +10,17 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from vswitchctl.model.datapath_limits import QUEUES
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.qos import rate_bits
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
 from vswitchctl.topology.graph.components import components
 
 NO_QUEUES_REASON = (
     "settings that use queues ('min_rate', 'mechanism: queue', or an uplink's 'rate') need the kernel "
-    "datapath. The userspace datapath does not keep traffic in separate queues, so congestion on one port "
-    "causes packet loss on other ports"
+    f"datapath. The userspace datapath {QUEUES.effect}"
 )
-"""The error text for QoS queues on the userspace datapath, where queues do not work.
-
-`tests/dataplane/test_mechanisms.py` demonstrates the problem.
-"""
-
-NO_QUEUES_REMEDY = (
-    "to use queues, run 'modprobe openvswitch' and set 'datapath' to 'auto' or 'system'. To work without "
-    "queues, remove 'mechanism' and 'min_rate'. The limits 'max_rate' and 'max_pps' do not need queues"
-)
-
-MAX_QUEUE_RATE = 0xFFFFFFFF * 8 // 1000 * 1000  # The rate is rounded down to whole kilobits.
-"""The maximum rate of a queue in Open vSwitch 3.1, in bit/s.
-
-That version stores the rate as a 32-bit number of bytes per second (struct htb_class in lib/netdev-linux.c).
-"""
-
-FAST_UPLINK_REMEDY = "upgrade to Open vSwitch 3.2 or later, or give the uplink a 'rate' of at most 34gbit"
-
-
-def has_slow_queues(ovs_version: str) -> bool:
-    """Return whether this version of Open vSwitch supports rates only up to MAX_QUEUE_RATE."""
-    return parse_version(ovs_version) < (3, 2)
 
 
 class QueuedPort(NamedTuple):

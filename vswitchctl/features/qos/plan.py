@@ -7,18 +7,15 @@ from collections.abc import Callable, Collection, Mapping
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import (
-    FAST_UPLINK_REMEDY,
-    MAX_QUEUE_RATE,
     NO_QUEUES_REASON,
-    NO_QUEUES_REMEDY,
     QueuedPort,
     attachments,
     entity_of,
     find_unsupported_queues,
-    has_slow_queues,
     may_have_queues,
     queued_ports,
 )
+from vswitchctl.model.datapath_limits import MAX_QUEUE_RATE, QUEUE_RATE, QUEUES
 from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.state.resources import Facts, ObservedOvs
@@ -48,7 +45,7 @@ def refuse_uplink_queues(
     ends = attachments(here)
     port_by_device = {}
     for port in queued_ports(
-        here, lambda bridge: datapath_type(bridge, facts) == "system", senders=ends, ports=ends
+        here, lambda bridge: not QUEUES.applies(datapath_type(bridge, facts)), senders=ends, ports=ends
     ):
         node = here.nodes.get(port.end)
         if isinstance(node, Uplink):
@@ -76,13 +73,13 @@ def refuse_uplink_queues(
             )
         _refuse_rate_above_link_speed(device, port, link_speeds.get(device, 0))
         rate = port.rate_on([device], link_speeds)
-        if rate > MAX_QUEUE_RATE and has_slow_queues(ovs_version()):
+        if rate > MAX_QUEUE_RATE and QUEUE_RATE.applies("system", ovs_version()):
             raise Conflict(
                 (
                     f"nodes/{port.end}: the queues of device '{device}' need a rate of {rate_text(rate)}, "
-                    "but Open vSwitch before version 3.2 supports only 34gbit"
+                    f"but {QUEUE_RATE.reason}"
                 ),
-                FAST_UPLINK_REMEDY,
+                QUEUE_RATE.remedy,
             )
 
 
@@ -107,13 +104,13 @@ def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[s
     unsupported = [
         entity_of(end)
         for end, _ in find_unsupported_queues(
-            topology, lambda bridge: datapath_type(bridge, facts) == "system"
+            topology, lambda bridge: not QUEUES.applies(datapath_type(bridge, facts))
         )
     ]
     if unsupported:
         raise Conflict(
             f"{join_first(unsupported)}: this host uses the userspace datapath, but {NO_QUEUES_REASON}",
-            NO_QUEUES_REMEDY,
+            QUEUES.remedy,
         )
     if not topology.limited():
         return

@@ -16,6 +16,7 @@ from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
 from vswitchctl.features.tunnels.encryption.peers import choose_peers
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.datapath_limits import ENCRYPTION
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
@@ -35,8 +36,7 @@ KEY_CHECK_INTERVAL: Final = 1.0
 def userspace_error(bridge: str) -> Conflict:
     """Return the error for encrypted tunnels on a bridge that uses the userspace datapath."""
     return Conflict(
-        f"bridge '{bridge}' uses the userspace datapath, which cannot send tunnel packets through WireGuard",
-        "load the kernel datapath with 'modprobe openvswitch', and do not set 'datapath: netdev'",
+        f"bridge '{bridge}' uses the userspace datapath, which {ENCRYPTION.effect}", ENCRYPTION.remedy
     )
 
 
@@ -82,7 +82,7 @@ class WireGuardDevice(HostSetting[str, EncryptedMesh]):
                 meshes, Problem("failed", f"cannot set up the encrypted tunnels: {error}")
             )
         bridges = inputs.desired.ovs.bridges
-        userspace = {name for name, bridge in bridges.items() if bridge.datapath_type != "system"}
+        userspace = {name for name, bridge in bridges.items() if ENCRYPTION.applies(bridge.datapath_type)}
         for name, mesh in meshes.items():
             unusable = mesh.bridges & userspace
             if unusable:

@@ -1,0 +1,21 @@
+"""Warn about a path that has more patch links in a row than Open vSwitch follows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.model.datapath_limits import DEPTH
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.graph.deep_paths import find_deep_path
+
+
+def check_path_depths(subject: Subject) -> Iterator[Issue]:
+    if subject.lacks("links") or subject.lacks("nodes") or subject.lacks("networks"):
+        return
+    path = find_deep_path(subject.topology)
+    if path:
+        yield Issue(("networks", path.network), path.text, DEPTH.remedy, "warning")
+
+
+HOOKS = CheckHooks(layout=(check_path_depths,))
