@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_network
-
 from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
 from vswitchctl.model.document.controllers import switch_target
 from vswitchctl.model.document.nodes import has_own_namespace
@@ -19,7 +17,7 @@ from vswitchctl.model.state.resources import (
     TunSpec,
 )
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Node, Tun
-from vswitchctl.topology.queries.routing import default_gateways, find_off_prefix_gateways
+from vswitchctl.topology.queries.endpoint_routes import installed_routes
 
 
 def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
@@ -47,13 +45,9 @@ def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Ow
         return
     if node.external and not _is_linked(builder, name, node):
         return
-    routes = {RouteSpec(route.to, route.via) for route in node.routes}
-    if builder.has_gateways:
-        routes |= {RouteSpec(to, via) for _, to, via in default_gateways(builder.topology, node)}
-        routes |= {
-            RouteSpec(str(ip_network(gateway)), "", device)
-            for device, gateway in find_off_prefix_gateways(builder.topology, node)
-        }
+    installed = installed_routes(builder.topology, node) if node.routes or builder.has_gateways else ()
+    # The kernel finds the device of a route from its next hop.
+    routes = {RouteSpec(to, via, "" if via else interface) for interface, to, via in installed}
     builder.netlink.namespaces[name] = NamespaceSpec(owner, frozenset(routes), external=node.external)
     if type(node) is Tun:
         addresses = frozenset(node.ip)

@@ -34,6 +34,8 @@ def find_traced_target(
 
     def ask_switch(targets: Sequence[Target]) -> Target:
         packet = first_packet(request, headers, source, None)
+        if not packet.has_route:
+            return targets[0]
         walker = Walker(hosts.appctl, hosts.names, packet, {}, cross=cross)
         walk = walker.from_port(source.bridge, source.port)
         addresses = {translation.after[0] for translation in walk.translations if translation.side == "dst"}

@@ -6,24 +6,30 @@ A `Sender` describes either end of a trace: `source` sends the packet, and `to` 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from ipaddress import ip_address, ip_interface, ip_network
+from ipaddress import ip_address
 from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
 from vswitchctl.diagnostics.tracing.conntrack_entries import ICMP_PROTOCOLS, PORT_PROTOCOLS, Connection
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.first_hop import (
+    BROADCAST,
+    NO_ROUTE_MAC,
+    is_link_local,
+    is_on_link,
+    next_mac,
+)
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
-from vswitchctl.model.topology import LinuxBridge, Namespace, Uplink
+from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.graph.paths import wires
-from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
+from vswitchctl.topology.queries.dhcp import link_local_address
+from vswitchctl.topology.queries.endpoint_routes import choose_source_address
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_owner
-from vswitchctl.topology.queries.routing import is_routed, routed_subnets, router_of, uplinks_of
-from vswitchctl.topology.queries.virtual_ips import possible_holders
+from vswitchctl.topology.queries.routing import is_routed, routed_subnets, router_of, routers_of
 
 EXPERIMENTAL_ETHERTYPE = "0x88b5"
 """A trace of a plain Ethernet frame uses this EtherType, because no flow treats it specially.
@@ -36,11 +42,6 @@ OUTSIDE_MAC = "00:00:5e:00:53:01"
 
 RFC 7042 section 2.1.1 reserves the address for documentation.
 """
-
-UNDECLARED_HOST_MAC = "00:00:5e:00:53:02"
-"""A placeholder MAC address for a device in the sender's subnet that is not in the topology file."""
-
-BROADCAST = "ff:ff:ff:ff:ff:ff"
 
 TTL = "64"
 """Traced packets have the default TTL of Linux (net.ipv4.ip_default_ttl)."""
@@ -74,6 +75,16 @@ class Packet:
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
 
     @property
+    def has_route(self) -> bool:
+        return self.fields.get("dl_dst") != NO_ROUTE_MAC
+
+    @property
+    def addresses(self) -> tuple[str, str]:
+        """Return the source and the destination IP address, which are empty if the packet has none."""
+        prefix = "ipv6" if self.ip_version == 6 else "nw"
+        return self.fields.get(f"{prefix}_src", ""), self.fields.get(f"{prefix}_dst", "")
+
+    @property
     def dhcp_client(self) -> Literal["src", "dst", ""]:
         """Return which side of the packet is a DHCP client that needs no leased address, or ''."""
         if self._is_dhcp_client("src", server_side="dst"):
@@ -86,7 +97,7 @@ class Packet:
         """Check one side of the packet for `dhcp_client`. A side is a field suffix, 'src' or 'dst'."""
         ports = self.fields.get(f"udp_{side}"), self.fields.get(f"udp_{server_side}")
         address = self.fields.get(f"nw_{side}") or self.fields.get(f"ipv6_{side}", "")
-        return ports in _DHCP_PORTS and (address in _WITHOUT_ADDRESS or _is_link_local(address))
+        return ports in _DHCP_PORTS and (address in _WITHOUT_ADDRESS or is_link_local(address))
 
     def build_reply(self, replier: Sender, to_mac: str) -> Packet:
         """Build the reply to this packet, which `replier` sends to the MAC address `to_mac`."""
@@ -138,8 +149,7 @@ class Packet:
         else:
             first = fields.get(f"{word}_src", "0")
             second = fields.get(f"{word}_dst", "0")
-        source = fields.get("nw_src") or fields.get("ipv6_src", "")
-        destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+        source, destination = self.addresses
         return Connection(protocol, source, destination, source_port=first, destination_port=second)
 
 
@@ -159,180 +169,6 @@ _PROTOCOL_NUMBERS = {
 }
 
 
-def group_mac(source: Sender, address: str) -> str:
-    """Return the MAC address for a broadcast or multicast address, or '' for any other address."""
-    if not address:
-        return ""
-    group = ip_address(address)
-    # RFC 1112 section 6.4 and RFC 2464 section 7 map multicast IP addresses to MAC addresses.
-    if group.is_multicast:
-        if group.version == 4:
-            mac = (0x01005E << 24) | (int(group) & 0x7FFFFF)
-        else:
-            mac = (0x3333 << 32) | (int(group) & 0xFFFFFFFF)
-        return mac.to_bytes(6).hex(":")
-    # The broadcast address of 0.0.0.0/0 is 255.255.255.255. A /31 or a /32 has none (RFC 3021).
-    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(cidr).network for cidr in source.ip_interfaces))
-    with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
-    return BROADCAST if any(group == subnet.broadcast_address for subnet in with_broadcast) else ""
-
-
-def exits_to_undeclared(source: Sender) -> frozenset[str]:
-    """Return the uplinks and Linux bridges of the sender's network.
-
-    Through them, a packet can reach devices that the topology does not declare.
-    """
-    nodes = source.topology.nodes.items()
-    linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
-    return frozenset({*uplinks_of(source.topology, source.network), *linux})
-
-
-def next_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Return the destination MAC address that `source` uses for an IP address."""
-    if to is None:
-        well_known = group_mac(source, address) or _service_mac(source, address)
-        if well_known:
-            return well_known
-    if _is_link_local(address):
-        return _link_local_mac(source, address, to)
-    via = _static_next_hop(source, address)
-    if not via or via in source.topology.networks[source.network].gateway:
-        return _neighbour_mac(source, address, to)
-    for end, interface in source.topology.endpoints().items():
-        if interface.network == source.network and any(
-            ip_interface(cidr).ip == ip_address(via) for cidr in interface.ip
-        ):
-            return source.topology.endpoint_mac(end)
-    return _neighbour_mac(source, via, None)
-
-
-def _static_next_hop(source: Sender, address: str) -> str:
-    """Return the next hop of the namespace's longest route to an address, or '' if no static route wins."""
-    node = source.topology.nodes.get(split_end(source.end).node)
-    if not address or not isinstance(node, Namespace):
-        return ""
-    # The sender's own subnets count as routes without a next hop.
-    routes = [(ip_interface(cidr).network, "") for cidr in source.ip_interfaces]
-    routes += [
-        (ip_network(route.to), route.via) for route in node.routes if _is_in_own_subnet(source, route.via)
-    ]
-    next_hop_by_length: dict[int, str] = {}
-    for prefix, via in routes:
-        if ip_address(address) in prefix:
-            next_hop_by_length.setdefault(prefix.prefixlen, via)
-    return next_hop_by_length[max(next_hop_by_length)] if next_hop_by_length else ""
-
-
-def _is_in_own_subnet(endpoint: Sender, address: str) -> bool:
-    return any(ip_address(address) in ip_interface(cidr).network for cidr in endpoint.ip_interfaces)
-
-
-def _service_mac(source: Sender, address: str) -> str:
-    """Return the MAC address of the DHCP and DNS service if it has this IP address, or else ''."""
-    topology = source.topology
-    network = source.network
-    if address not in addresses_of_service(topology, network):
-        return ""
-    if _is_router_address(source, address):
-        return topology.gateway_mac(network)
-    return topology.service_mac(network)
-
-
-def _is_router_address(source: Sender, address: str) -> bool:
-    """Check whether a router has this address as the gateway of the sender's network."""
-    topology = source.topology
-    return source.network in router_of(topology) and address in topology.networks[source.network].gateway
-
-
-def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Return the MAC address of the next hop, which is the destination or the network's gateway.
-
-    `address` is empty for a frame without IP addresses.
-    """
-    topology = source.topology
-    network = source.network
-    is_nat_address = bool(address) and outer_owner(topology, address) is not None
-    if is_nat_address and network in group_routers_by_outside_network(topology):
-        # In an outside network, the router itself receives the packets for its NAT addresses.
-        return topology.gateway_mac(network)
-    if to is None:
-        return _next_hop_mac_by_address(source, address)
-    is_same_network = to.topology.name == topology.name and to.network == network
-    if is_same_network and not is_nat_address:
-        return to.mac
-    return _find_gateway_mac(source) or to.mac
-
-
-def _next_hop_mac_by_address(source: Sender, address: str) -> str:
-    """Return the MAC address of the next hop towards an address that is not a known endpoint."""
-    is_on_link = bool(address) and _is_in_own_subnet(source, address)
-    if is_on_link and not _is_router_address(source, address):
-        return _undeclared_neighbour_mac(source, address)
-    gateway_mac = _find_gateway_mac(source)
-    if gateway_mac is None:
-        raise UserError(
-            (
-                f"endpoint '{source.end}' has no route to address {address}, because network "
-                f"{source.network} has no gateway"
-            ),
-            "specify the destination MAC address with --packet dl_dst=MAC",
-        )
-    return gateway_mac
-
-
-def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
-    """Return a placeholder MAC address for an undeclared device in the sender's subnet.
-
-    Raise UserError if the address is a virtual IP, or if the network cannot contain undeclared devices.
-    """
-    holders = possible_holders(source.topology, source.network, address)
-    if holders:
-        raise UserError(
-            f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
-            (
-                f"specify the endpoint as the destination, for example: vswitchctl trace {source.end} "
-                f"{holders[0]} --packet ip_dst={address}"
-            ),
-        )
-    if not exits_to_undeclared(source):
-        raise UserError(
-            f"no declared endpoint in network {source.network} has the address {address}",
-            "specify the destination MAC address with --packet dl_dst=MAC",
-        )
-    return UNDECLARED_HOST_MAC
-
-
-def _find_gateway_mac(source: Sender) -> str | None:
-    """Return the MAC address of the sender's gateway, or None if the sender has no gateway."""
-    topology = source.topology
-    network = source.network
-    if network in router_of(topology) and any(
-        is_routed(topology.networks[network], cidr) for cidr in source.ip_interfaces
-    ):
-        return topology.gateway_mac(network)
-    # No router serves the sender, but an endpoint such as a firewall VM may have the gateway address.
-    for end, interface in topology.endpoints().items():
-        gateways = topology.networks[network].gateway
-        if interface.network == network and any(str(ip_interface(ip).ip) in gateways for ip in interface.ip):
-            return topology.endpoint_mac(end)
-    return None
-
-
-def _is_link_local(address: str) -> bool:
-    return ":" in address and ip_address(address).is_link_local
-
-
-def _link_local_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Return the MAC address for a link-local IPv6 address, which no router forwards."""
-    gateway = source.topology.gateway_mac(source.network)
-    if to is None and ip_address(address) != ip_address(link_local_address(gateway)):
-        raise UserError(
-            f"no endpoint in network {source.network} derives the address {address} from its MAC address",
-            f"name the endpoint as the destination, and add --packet ipv6_dst={address}",
-        )
-    return gateway if to is None else to.mac
-
-
 def reply_destination_mac(replier: Sender, address: str, requester: Sender, request: Packet) -> str:
     """Return the destination MAC address of the reply to a traced packet.
 
@@ -340,7 +176,7 @@ def reply_destination_mac(replier: Sender, address: str, requester: Sender, requ
     """
     if requester.is_endpoint:
         return next_mac(replier, address, to=requester)
-    if address and not _is_link_local(address) and not _is_in_own_subnet(replier, address):
+    if not is_on_link(replier, address):
         return next_mac(replier, address, to=None)
     # Within one subnet, a reply goes directly to the MAC address that sent the request.
     return request.fields.get("dl_src", OUTSIDE_MAC)
@@ -457,11 +293,6 @@ def _choose_addresses(
     for version, field_prefix in ((4, "nw"), (6, "ipv6")):
         if family not in (None, version):
             continue
-        sources = (
-            [headers[f"{field_prefix}_src"]]
-            if f"{field_prefix}_src" in headers
-            else source.addresses(version)
-        )
         destination = address_of(request.to)
         if f"{field_prefix}_dst" in headers:
             peers = [headers[f"{field_prefix}_dst"]]
@@ -472,10 +303,11 @@ def _choose_addresses(
         else:
             peers = []
         peers = [text for text in peers if ip_address(text).version == version]
-        if peers and _is_link_local(peers[0]) and "ipv6_src" not in headers and source.is_endpoint:
-            sources = [link_local_address(source.mac)]
-        if sources and peers:
-            return _IpAddresses(version, source=sources[0], destination=peers[0])
+        if not peers:
+            continue
+        sender = headers.get(f"{field_prefix}_src") or _choose_source(source, peers[0])
+        if sender:
+            return _IpAddresses(version, source=sender, destination=peers[0])
     if to is None and request.to is None:
         raise UserError(
             "the packet needs a destination",
@@ -485,6 +317,12 @@ def _choose_addresses(
         f"source '{source.end}' and destination '{request.to}' do not have addresses of the same IP version",
         "declare the IP addresses in the topology, or trace a plain Ethernet frame with --any",
     )
+
+
+def _choose_source(source: Sender, destination: str) -> str:
+    if is_link_local(destination):
+        return link_local_address(source.mac)
+    return choose_source_address(source.topology, source.end, destination)
 
 
 def _infer_ip_version(headers: Headers) -> int | None:
@@ -509,18 +347,23 @@ def _build_outside_headers(
     """Build the headers of a packet that comes from outside the topology, for example via an uplink."""
     defaults = {"dl_src": OUTSIDE_MAC}
     is_to_nat_address = False
+    sender_address = ""
     is_ip_packet = "dl_type" not in headers and protocol_word(headers) != "arp"
     if is_ip_packet:
         addresses = _choose_outside_addresses(request, headers, to)
         defaults |= _build_ip_headers(request, headers, addresses)
         headers = _without_ip(headers)
+        sender_address = addresses.source
         if addresses.version == 4:  # NAT is IPv4 only.
             is_to_nat_address = outer_owner(source.topology, addresses.destination) is not None
-    vlan_header = {} if "dl_vlan" in headers else _ingress_vlan_header(source, to, is_to_nat_address)
+    vlan_header: Headers = {}
+    if "dl_vlan" not in headers:
+        vlan_header = _sender_vlan_header(source, sender_address, to)
+        vlan_header = vlan_header or _ingress_vlan_header(source, to, is_to_nat_address)
     if "dl_dst" not in headers:
         # On a trunk, the VLAN tag selects the network, on which the destination MAC address depends.
         source_in_network = with_vlan_network(source, vlan_header | headers)
-        defaults["dl_dst"] = _entry_mac(source_in_network, to)
+        defaults["dl_dst"] = _entry_mac(source_in_network, to, is_to_nat_address)
     # The user's headers come last, so that they override the defaults.
     return defaults | vlan_header | headers
 
@@ -557,6 +400,20 @@ def with_vlan_network(source: Sender, headers: Headers) -> Sender:
     return replace(source, arrival_network=networks[0]) if networks else source
 
 
+def _sender_vlan_header(source: Sender, address: str, to: Sender | None) -> Headers:
+    """Return the tag of a trunk's network that has the sender's address, if its router leads to `to`."""
+    topology = source.topology
+    node = topology.nodes.get(source.end)
+    if not address or to is None or not isinstance(node, Uplink):
+        return {}
+    routers = router_of(topology)
+    for network, tag in node.trunk.items():
+        leads_onward = network in routers and routers.get(to.network) == routers[network]
+        if leads_onward and is_routed(topology.networks[network], address):
+            return {"dl_vlan": str(tag)}
+    return {}
+
+
 def _ingress_vlan_header(source: Sender, to: Sender | None, is_to_nat_address: bool) -> Headers:
     """Choose the VLAN tag for a traced packet that arrives through an uplink.
 
@@ -588,7 +445,7 @@ def _only_tag(name: str, uplink: Uplink) -> int:
     return next(iter(uplink.trunk.values()))
 
 
-def _entry_mac(source: Sender, to: Sender | None) -> str:
+def _entry_mac(source: Sender, to: Sender | None, is_to_nat_address: bool) -> str:
     """Return the destination MAC address for a packet that comes from outside the topology.
 
     A routed packet is addressed to the gateway. Any other packet is addressed directly to the destination
@@ -596,6 +453,8 @@ def _entry_mac(source: Sender, to: Sender | None) -> str:
     """
     topology = source.topology
     network = source.network
+    if is_to_nat_address and network in routers_of(topology):
+        return _gateway_mac_at(source)
     if network in group_routers_by_outside_network(topology) and (to is None or to.network != network):
         return _gateway_mac_at(source)
     if to is not None and (to.network == network or network not in router_of(topology)):

@@ -24,16 +24,20 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
     TracedService,
     TraceHooks,
 )
+from vswitchctl.diagnostics.tracing.first_hop import (
+    UNDECLARED_HOST_MAC,
+    exits_to_undeclared,
+    group_mac,
+    next_mac,
+)
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
 from vswitchctl.diagnostics.tracing.nat_targets import find_traced_target
+from vswitchctl.diagnostics.tracing.no_route import describe_missing_route
 from vswitchctl.diagnostics.tracing.packet import (
-    UNDECLARED_HOST_MAC,
     Packet,
     address_of,
-    exits_to_undeclared,
     first_packet,
-    group_mac,
     reply_destination_mac,
     with_vlan_network,
 )
@@ -48,6 +52,7 @@ from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge, Uplink, link_name
@@ -58,6 +63,7 @@ from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import link_local_address
+from vswitchctl.topology.queries.endpoint_routes import find_route
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
@@ -133,7 +139,11 @@ class TraceService:
         source = with_vlan_network(source, packet.fields)
         if receiver is not None and "dl_dst" not in headers:
             source = _uplink_chosen_by_lan(hosts, source, packet)
-        if request.to is not None and receiver is not None and source.via and source.via == receiver.via:
+        if (
+            request.to is not None
+            and receiver is not None
+            and _stays_on_linux_bridge(source, receiver, packet)
+        ):
             return add_firewall_warning(
                 _describe_linux_bridge_delivery(source, receiver, packet), source, receiver, self._loop.host
             )
@@ -346,9 +356,37 @@ def _trace_direction(
 ) -> tuple[Way, Walk]:
     """Trace a packet in one direction. Return a readable report and the raw trace steps.
 
-    If the packet is a reply, `request_walk` holds the trace of the request. If the packet can take several
-    paths, the report describes a path that drops the packet, or the first path if every path delivers it.
+    If the packet is a reply, `request_walk` holds the trace of the request.
     """
+    if packet.has_route:
+        return _trace_paths(hosts, packet, source, to, goal, request_walk, given_connection)
+    own_address, address = packet.addresses
+    route = find_route(source.topology, source.end, address)
+    if route is None:
+        return describe_missing_route(source, packet), Walk()
+    # Another interface of the node sends the packet, which keeps its source address.
+    name = f"{source.topology.name}/{split_end(source.end).node}:{route.interface}"
+    hosts.load_host_of(name)
+    other = find_sender(hosts.names, name)
+    macs = {"dl_src": other.mac_of(own_address), "dl_dst": next_mac(other, address, None)}
+    diverted = replace(packet, fields=packet.fields | macs)
+    way, walk = _trace_paths(
+        hosts, diverted, other, to, goal._replace(apart=""), request_walk, given_connection
+    )
+    detour = f"the route to {address} leads through {other.end} instead of {source.end}"
+    return way.model_copy(update={"sentence": f"{detour}; {way.sentence}"}), walk
+
+
+def _trace_paths(
+    hosts: Hosts,
+    packet: Packet,
+    source: Sender,
+    to: str,
+    goal: Destination,
+    request_walk: Walk | None,
+    given_connection: GivenConnection | None,
+) -> tuple[Way, Walk]:
+    """Trace a packet from a port, and describe a path that drops it, or else the first of its equal paths."""
     stopped_hosts: list[HostDown] = []
 
     def cross(node: str) -> HostNames:
@@ -639,6 +677,10 @@ def _build_goal(source: Sender, to: Sender | None) -> Destination:
     uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
     linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
     return Destination(frozenset(uplinks | linux_bridges))
+
+
+def _stays_on_linux_bridge(source: Sender, to: Sender, packet: Packet) -> bool:
+    return bool(source.via) and source.via == to.via and packet.has_route
 
 
 def _describe_linux_bridge_delivery(source: Sender, to: Sender, packet: Packet) -> TraceView:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from vswitchctl.diagnostics.tracing.conntrack_entries import Connection
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.first_hop import BROADCAST, next_mac
 from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
 from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, address_text
 from vswitchctl.diagnostics.verification.assertions.services import Packet as Service
@@ -23,7 +24,6 @@ from vswitchctl.topology.queries.nat import target
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import ECHO, SOURCE_PORT, Traffic
 
-BROADCAST = "ff:ff:ff:ff:ff:ff"
 UNDECLARED_MAC = "0a:00:00:00:00:01"
 """An unused, locally administered MAC address for testing unknown unicast flooding."""
 
@@ -175,8 +175,7 @@ def macs(
     topology = source.topology
     gateway = topology.gateway_mac(source.network)
     if not is_apart(verdict):
-        by_gateway = traffic.version and expectations.by_gateway(source.end, to.end, traffic.version)
-        yield gateway if by_gateway else to.mac
+        yield next_mac(source, to.addresses(traffic.version)[0] if traffic.version else "", to)
         return
     yield to.mac
     routed = expectations.site.ways.routed_addresses(source.network)

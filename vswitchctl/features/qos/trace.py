@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
     StageSteps,
     TraceHooks,
 )
-from vswitchctl.diagnostics.tracing.packet import BROADCAST
+from vswitchctl.diagnostics.tracing.first_hop import BROADCAST
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.views.trace import Stage

@@ -10,7 +10,7 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.samples.endpoint_pair import pair, rule
 from tests.support.simulation.compiled import allocated
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.diagnostics.tracing.packet import next_mac
+from vswitchctl.diagnostics.tracing.first_hop import next_mac
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.isolation import Isolation
 from vswitchctl.diagnostics.verification.reasons import Why, deciding_entity, explain_verdict

@@ -9,7 +9,7 @@ import pytest
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.diagnostics.tracing.packet import next_mac
+from vswitchctl.diagnostics.tracing.first_hop import next_mac
 from vswitchctl.diagnostics.tracing.translations import (
     Translation,
     apply_translation,

@@ -26,10 +26,11 @@ from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Bridge, Namespace, Topology, Vm
+from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
+from vswitchctl.topology.queries.endpoint_routes import declared_routes
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
-from vswitchctl.topology.queries.routing import default_gateways, networks_of, routed_subnets, router_of
+from vswitchctl.topology.queries.routing import networks_of, routed_subnets, router_of
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 
 Segments = frozenset[tuple[str, int]]
@@ -37,6 +38,9 @@ Segments = frozenset[tuple[str, int]]
 
 _HostRoute = tuple[Ranges, int | None]
 """A prefix and its next hop, which is None on the link."""
+
+_OTHER_INTERFACE: Final = -1
+"""This stands for the next hop of a route that leaves through another interface of the station's node."""
 
 
 class Routes(NamedTuple):
@@ -150,29 +154,13 @@ def _first_of_each_version(texts: Iterable[str]) -> Iterable[str]:
 
 
 def _host_routes(topology: Topology, station: Station) -> Iterator[_HostRoute]:
-    """Yield the routes through a station's own interface. A VM is assumed to use the network's gateway."""
-    node = topology.nodes[station.node]
-    assert isinstance(node, (Namespace, Vm))  # noqa: S101  # Only these nodes have stations.
+    """Yield the routes of a station's node, because one through another interface may be more specific."""
     nic = split_end(station.name).interface
-    own_subnets = [subnets([text]) for text in node.interfaces[nic].ip]
-    yield from ((subnet, None) for subnet in own_subnets)
-    if isinstance(node, Vm):
-        network = station.port.network
-        routed = routed_subnets(topology.networks[network]) if network in router_of(topology) else {}
-        for gateway in routed.values():
-            via = parse_address(str(gateway))
-            if any(via in subnet for subnet in own_subnets):
-                yield VERSIONS[gateway.version], via
-        return
-    for interface_name, prefix, next_hop in default_gateways(topology, node):
-        if interface_name == nic:
-            yield subnets([prefix]), parse_address(next_hop)
-    for route in node.routes:
-        via = parse_address(route.via)
-        # If several interfaces lead to the next hop, the kernel uses the first interface.
-        leading_to_hop = (name for name, other in node.interfaces.items() if via in subnets(other.ip))
-        if next(leading_to_hop, "") == nic:
-            yield subnets([route.to]), via
+    for interface, prefix, via in declared_routes(topology, station.name):
+        if interface == nic:
+            yield subnets([prefix]), parse_address(via) if via else None
+        else:
+            yield subnets([prefix]), _OTHER_INTERFACE
 
 
 def _split_by_next_hop(
@@ -180,6 +168,7 @@ def _split_by_next_hop(
 ) -> Routes:
     gateways = single_addresses(topology.networks[network].gateway)
     by_hop = longest_matches(table)
+    by_hop.pop(_OTHER_INTERFACE, None)
     on_link = by_hop.pop(None, NOTHING)
     by_gateway = NOTHING
     for via, destinations in by_hop.items():

@@ -1,0 +1,162 @@
+"""Find the MAC address to which an endpoint sends a packet, from its routes and its neighbours."""
+
+from __future__ import annotations
+
+from ipaddress import ip_address, ip_interface, ip_network
+
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.errors import UserError
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
+from vswitchctl.topology.queries.endpoint_routes import find_route
+from vswitchctl.topology.queries.nat import outer_owner
+from vswitchctl.topology.queries.routing import router_of, routers_of, uplinks_of
+from vswitchctl.topology.queries.virtual_ips import possible_holders
+
+UNDECLARED_HOST_MAC = "00:00:5e:00:53:02"
+"""A placeholder MAC address for a device in the sender's subnet that is not in the topology file."""
+
+NO_ROUTE_MAC = "00:00:5e:00:53:03"
+"""A placeholder MAC address for a packet that the routes of its sender do not lead out of the interface."""
+
+BROADCAST = "ff:ff:ff:ff:ff:ff"
+
+
+def group_mac(source: Sender, address: str) -> str:
+    """Return the MAC address for a broadcast or multicast address, or '' for any other address."""
+    if not address:
+        return ""
+    group = ip_address(address)
+    # RFC 1112 section 6.4 and RFC 2464 section 7 map multicast IP addresses to MAC addresses.
+    if group.is_multicast:
+        if group.version == 4:
+            mac = (0x01005E << 24) | (int(group) & 0x7FFFFF)
+        else:
+            mac = (0x3333 << 32) | (int(group) & 0xFFFFFFFF)
+        return mac.to_bytes(6).hex(":")
+    # The broadcast address of 0.0.0.0/0 is 255.255.255.255. A /31 or a /32 has none (RFC 3021).
+    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(cidr).network for cidr in source.ip_interfaces))
+    with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
+    return BROADCAST if any(group == subnet.broadcast_address for subnet in with_broadcast) else ""
+
+
+def exits_to_undeclared(source: Sender) -> frozenset[str]:
+    """Return the uplinks and Linux bridges of the sender's network.
+
+    Through them, a packet can reach devices that the topology does not declare.
+    """
+    nodes = source.topology.nodes.items()
+    linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
+    return frozenset({*uplinks_of(source.topology, source.network), *linux})
+
+
+def next_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the destination MAC address that `source` uses for an IP address, or else `NO_ROUTE_MAC`.
+
+    `to` is the endpoint for which the packet is meant, if that is known. `address` is empty for a frame
+    without IP addresses.
+    """
+    if not address:
+        return _frame_mac(source, to)
+    if to is None and group_mac(source, address):
+        return group_mac(source, address)
+    if is_link_local(address):
+        return _link_local_mac(source, address, to)
+    route = find_route(source.topology, source.end, address)
+    if route is None:
+        # The frame that a sender could forge shows that the two networks are isolated.
+        is_isolated = to is not None and not _share_network(source, to) and not _has_router(source)
+        return to.mac if to is not None and is_isolated else NO_ROUTE_MAC
+    if route.interface != split_end(source.end).interface:
+        return NO_ROUTE_MAC
+    return _neighbour_mac(source, route.via or address, None if route.via else to)
+
+
+def is_on_link(source: Sender, address: str) -> bool:
+    """Check whether an endpoint sends to an address through its own interface, and without a next hop."""
+    if not address or is_link_local(address):
+        return True
+    route = find_route(source.topology, source.end, address)
+    return route is not None and not route.via and route.interface == split_end(source.end).interface
+
+
+def _share_network(source: Sender, to: Sender) -> bool:
+    return (to.topology.name, to.network) == (source.topology.name, source.network)
+
+
+def _has_router(source: Sender) -> bool:
+    return source.network in routers_of(source.topology)
+
+
+def _frame_mac(source: Sender, to: Sender | None) -> str:
+    if to is not None:
+        return to.mac
+    if source.network in router_of(source.topology):
+        return source.topology.gateway_mac(source.network)
+    raise UserError(
+        "the frame needs a destination MAC address",
+        "specify a destination endpoint, or set dl_dst in --packet",
+    )
+
+
+def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the MAC address that ARP or neighbour discovery finds for an address on the sender's link."""
+    topology = source.topology
+    network = source.network
+    if _is_router_address(source, address):
+        return topology.gateway_mac(network)
+    if to is not None:
+        return to.mac
+    if address in addresses_of_service(topology, network):
+        return topology.service_mac(network)
+    for end, interface in topology.endpoints().items():
+        if interface.network == network and address in map(strip_prefix_length, interface.ip):
+            return topology.endpoint_mac(end)
+    return _undeclared_neighbour_mac(source, address)
+
+
+def _is_router_address(source: Sender, address: str) -> bool:
+    """Check whether a router has this address in the sender's network, as the gateway or for NAT."""
+    topology = source.topology
+    if address in topology.networks[source.network].gateway:
+        return _has_router(source)
+    nat_router = outer_owner(topology, address)
+    return nat_router is not None and topology.routers[nat_router].outside == source.network
+
+
+def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
+    """Return a placeholder MAC address for an undeclared device in the sender's subnet.
+
+    Raise UserError if the address is a virtual IP, or if the network cannot contain undeclared devices.
+    """
+    holders = possible_holders(source.topology, source.network, address)
+    if holders:
+        raise UserError(
+            f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
+            (
+                f"specify the endpoint as the destination, for example: vswitchctl trace {source.end} "
+                f"{holders[0]} --packet ip_dst={address}"
+            ),
+        )
+    if not exits_to_undeclared(source):
+        raise UserError(
+            f"no declared endpoint in network {source.network} has the address {address}",
+            "specify the destination MAC address with --packet dl_dst=MAC",
+        )
+    return UNDECLARED_HOST_MAC
+
+
+def is_link_local(address: str) -> bool:
+    return ":" in address and ip_address(address).is_link_local
+
+
+def _link_local_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the MAC address for a link-local IPv6 address, which no router forwards."""
+    gateway = source.topology.gateway_mac(source.network)
+    if to is None and ip_address(address) != ip_address(link_local_address(gateway)):
+        raise UserError(
+            f"no endpoint in network {source.network} derives the address {address} from its MAC address",
+            f"name the endpoint as the destination, and add --packet ipv6_dst={address}",
+        )
+    return gateway if to is None else to.mac

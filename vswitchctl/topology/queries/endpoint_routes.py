@@ -1,0 +1,153 @@
+"""List the routes of a namespace or a VM, and choose among them as Linux does.
+
+The compiler installs these routes, and the assertions, `verify` and `trace` rely on them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
+from typing import Final, NamedTuple
+
+from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
+from vswitchctl.topology.queries.dhcp import has_default_route
+from vswitchctl.topology.queries.routing import (
+    default_gateways,
+    find_off_prefix_gateways,
+    routed_subnets,
+    router_of,
+)
+from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
+
+_DEFAULT: Final = {4: "0.0.0.0/0", 6: "::/0"}
+
+
+class EndpointRoute(NamedTuple):
+    """A route to the prefix `to`, which may have host bits. `via` is empty if the prefix is on the link."""
+
+    interface: str
+    to: str
+    via: str = ""
+
+
+def installed_routes(topology: Topology, node: Namespace) -> Iterator[EndpointRoute]:
+    """Yield the routes that vswitchctl adds to a namespace."""
+    on_link = [
+        EndpointRoute(name, str(ip_network(gateway)))
+        for name, gateway in find_off_prefix_gateways(topology, node)
+    ]
+    yield from on_link
+    yield from map(EndpointRoute._make, default_gateways(topology, node))
+    connected = [*_connected_routes(node), *on_link]
+    # If several interfaces lead to a next hop, the kernel uses the first interface.
+    to_next_hops = {via: _longest_match(connected, via) for via in {route.via for route in node.routes}}
+    for route in node.routes:
+        to_next_hop = to_next_hops[route.via]
+        yield EndpointRoute(to_next_hop.interface if to_next_hop else "", route.to, route.via)
+
+
+def declared_routes(topology: Topology, end: str) -> list[EndpointRoute]:
+    """Return the routes that the file gives to an endpoint's node. The first of equal routes counts.
+
+    A VM is assumed to use the router of each NIC, and to prefer the endpoint's own NIC among equal routes.
+    """
+    node, name = _locate(topology, end)
+    if not isinstance(node, Vm):
+        return [*_connected_routes(node), *installed_routes(topology, node)]
+    routes = [*_connected_routes(node), *_guest_routes(topology, node)]
+    return sorted(routes, key=lambda route: route.interface != name)
+
+
+def find_route(topology: Topology, end: str, address: str) -> EndpointRoute | None:
+    """Return the route that an endpoint's packet takes, which may use another interface of its node."""
+    node, name = _locate(topology, end)
+    version = ip_address(address).version
+    likely = list(_likely_routes(topology, node, name, version))
+    if not _has_address(node, name, version):
+        return _longest_match(likely, address)
+    return _longest_match([*declared_routes(topology, end), *likely], address)
+
+
+def choose_source_address(topology: Topology, end: str, destination: str) -> str:
+    """Return the address from which an endpoint sends to a destination, or '' if it has none.
+
+    IPv4 prefers an address in the subnet of the next hop (inet_select_addr in net/ipv4/devinet.c), and IPv6
+    the one that shares the longest prefix with the destination (RFC 6724 section 5, rule 8).
+    """
+    target = ip_address(destination)
+    addresses = map(ip_interface, sort_virtual_ips_last(topology, end))
+    candidates = [address for address in addresses if address.version == target.version]
+    if len(candidates) > 1 and target.version == 6:
+        candidates.sort(key=lambda address: -_common_prefix_length(address, int(target)))
+    elif len(candidates) > 1:
+        route = find_route(topology, end, destination)
+        next_hop = ip_address(route.via) if route and route.via else target
+        candidates.sort(key=lambda address: next_hop not in address.network)
+    return str(candidates[0].ip) if candidates else ""
+
+
+def _common_prefix_length(source: IPv4Interface | IPv6Interface, destination: int) -> int:
+    """Count the leading bits that two addresses share, up to the prefix length of the source."""
+    differing = (int(source) ^ destination).bit_length()
+    return min(source.max_prefixlen - differing, source.network.prefixlen)
+
+
+def _locate(topology: Topology, end: str) -> tuple[EndpointNode, str]:
+    """Return the node of an endpoint, and the name of its interface."""
+    node_name, name = split_end(end)
+    node = topology.nodes[node_name]
+    assert isinstance(node, EndpointNode)  # noqa: S101  # Only these nodes have endpoints.
+    return node, name
+
+
+def _guest_routes(topology: Topology, vm: Vm) -> Iterator[EndpointRoute]:
+    for name, interface in vm.interfaces.items():
+        if interface.network not in router_of(topology):
+            continue
+        for gateway in routed_subnets(topology.networks[interface.network]).values():
+            if any(gateway in ip_interface(text).network for text in interface.ip):
+                yield EndpointRoute(name, _DEFAULT[gateway.version], str(gateway))
+
+
+def _connected_routes(node: EndpointNode) -> Iterator[EndpointRoute]:
+    for name, interface in node.interfaces.items():
+        yield from (EndpointRoute(name, text) for text in interface.ip)
+
+
+def _likely_routes(
+    topology: Topology, node: EndpointNode, name: str, version: int
+) -> Iterator[EndpointRoute]:
+    """Yield the routes that an interface probably gets from elsewhere, on which no assertion may rely.
+
+    A guest configures itself, as does whoever gives an address to an interface that has none in the file.
+    """
+    network_name = node.interfaces[name].network
+    network = topology.networks[network_name]
+    has_address = _has_address(node, name, version)
+    if not has_address:
+        subnets = [text for text in network.subnets if ip_network(text).version == version]
+        yield from (EndpointRoute(name, text) for text in subnets or [_DEFAULT[version]])
+    is_advertised = (
+        version == 6
+        and network.dhcp is not None
+        and network_name in router_of(topology)
+        and has_default_route(network, None)
+    )
+    # Linux ignores router advertisements where it forwards packets, which a `tun` node does.
+    accepts_advertisements = has_own_namespace(node) and not isinstance(node, Tun)
+    if isinstance(node, Vm) or not has_address or (is_advertised and accepts_advertisements):
+        gateways = [gateway for gateway in routed_subnets(network).values() if gateway.version == version]
+        yield from (EndpointRoute(name, _DEFAULT[version], str(gateway)) for gateway in gateways)
+
+
+def _has_address(node: EndpointNode, name: str, version: int) -> bool:
+    return any(ip_interface(text).version == version for text in node.interfaces[name].ip)
+
+
+def _longest_match(routes: list[EndpointRoute], address: str) -> EndpointRoute | None:
+    """Return the first of the most specific routes to an address."""
+    target = ip_address(address)
+    matching = [route for route in routes if target in ip_network(route.to, strict=False)]
+    return max(matching, key=lambda route: ip_network(route.to, strict=False).prefixlen, default=None)
