@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import ip_interface, ip_network
 
-from vswitchctl.model.derived import PLACEMENT, derived
-from vswitchctl.model.document.placement import is_here, placement, tunnel_addresses
+from vswitchctl.model.document.placement import is_here, tunnel_addresses
 from vswitchctl.model.state.host_guard import HostGuard, Prefixes, SiteAddresses
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Device
-from vswitchctl.model.topology import HostPort, Topology
 from vswitchctl.topology.queries.dns_names import names_by_acl
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
-from vswitchctl.topology.queries.through_host import exits_on
+from vswitchctl.topology.queries.through_host import exits_on, host_port_addresses
 
 
 def find_host_guard(
@@ -61,20 +59,9 @@ def find_host_guard(
 def _local_host_port_addresses(intent: Intent, host: str) -> list[str]:
     addresses = []
     for stored in intent.values():
-        for port_host, address in _host_port_addresses(stored.topology):
+        for port_host, address in host_port_addresses(stored.topology):
             if is_here(port_host, host, stored.home):
                 addresses.append(address)
-    return addresses
-
-
-@derived(*PLACEMENT)
-def _host_port_addresses(topology: Topology) -> list[tuple[str | None, str]]:
-    """Return the host and the address of each interface of a `host-port` node."""
-    addresses: list[tuple[str | None, str]] = []
-    for name, node in topology.nodes.items():
-        if type(node) is HostPort:
-            for interface in node.interfaces.values():
-                addresses += [(placement(topology).get(name), address) for address in interface.ip]
     return addresses
 
 

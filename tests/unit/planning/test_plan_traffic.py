@@ -343,7 +343,7 @@ def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
     assert (
         first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
     )
-    assert "gained up to all traffic: the LAN of network web, the LAN of network db → network db" in rest
+    assert "gained up to all traffic: the LAN of network db, the LAN of network web → network db" in rest
     assert len(rest) == 6
     assert last.startswith("This is a summary of 27 lines; --impact gives details")
 

@@ -6,12 +6,12 @@ import hashlib
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final, NamedTuple
 
-from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.derived import GRAPH, PLACEMENT, derived
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import HOME, is_here, placement
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Router, Topology, Uplink
+from vswitchctl.model.topology import HostPort, Router, Topology, Uplink
 from vswitchctl.topology.queries.routing import (
     AnyAddress,
     AnyNetwork,
@@ -109,6 +109,17 @@ def find_exits(topology: Topology) -> tuple[Exit, ...]:
 
 def exits_on(stored: Stored, host: str) -> list[Exit]:
     return [found for found in find_exits(stored.topology) if is_here(found.host, host, stored.home)]
+
+
+@derived(*PLACEMENT)
+def host_port_addresses(topology: Topology) -> list[tuple[str | None, str]]:
+    """Return the host and the address of each interface of a `host-port` node."""
+    addresses: list[tuple[str | None, str]] = []
+    for name, node in topology.nodes.items():
+        if type(node) is HostPort:
+            for interface in node.interfaces.values():
+                addresses += [(placement(topology).get(name), address) for address in interface.ip]
+    return addresses
 
 
 def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, node: Uplink) -> Exit:

@@ -17,6 +17,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRE
 from vswitchctl.diagnostics.verification.assertions.attachments import attachment_of
 from vswitchctl.diagnostics.verification.assertions.boxes import Box, subtract
 from vswitchctl.diagnostics.verification.assertions.connections import Course, find_drops, usable_courses
+from vswitchctl.diagnostics.verification.assertions.doubts import Doubt, list_doubts
 from vswitchctl.diagnostics.verification.assertions.outcome import (
     HOLDS,
     NO_PAIR,
@@ -30,10 +31,7 @@ from vswitchctl.diagnostics.verification.assertions.outcome import (
 )
 from vswitchctl.diagnostics.verification.assertions.outside import (
     OUTSIDE,
-    guarded_addresses,
     internet,
-    may_be_behind_exit_host,
-    privately_forwarded,
     undeclared_addresses,
 )
 from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
@@ -47,22 +45,6 @@ from vswitchctl.diagnostics.verification.assertions.services import (
 from vswitchctl.diagnostics.verification.assertions.stations import Label, Station
 from vswitchctl.model.document.assertions import Assertion, Selector
 from vswitchctl.model.entity_id import Section
-
-_UNKNOWN_ROUTE = Outcome(
-    "undecided",
-    "'to' has private addresses, which an exit host forwards to only if its default route leads there",
-    remedy="select only public addresses, or list their subnet under the router's 'routes' without 'via'",
-)
-_GUARDED = Outcome(
-    "undecided",
-    "'to' has an address of a host, which a router with 'through_host' keeps closed to most packets",
-    remedy="leave the addresses of hosts out of 'to'",
-)
-_PRIVATE_FORWARD = Outcome(
-    "undecided",
-    "the router has a port forward on a private address of its host, which 'from' may not reach",
-    remedy="test the path with 'vswitchctl trace' instead",
-)
 
 
 class _Side(NamedTuple):
@@ -98,25 +80,7 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
                     return broken
     if not is_checked:
         return NO_PAIR
-    return _holds_unless_in_doubt(site, senders, receivers, outer_senders, outer_receivers, wanted)
-
-
-def _holds_unless_in_doubt(
-    site: Site,
-    senders: Sequence[_Side],
-    receivers: Sequence[_Side],
-    outer_senders: _Side | None,
-    outer_receivers: _Side | None,
-    wanted: Ranges,
-) -> Outcome:
-    """Return the outcome of an assertion that the model satisfies, but that an exit host may still break."""
-    if outer_receivers is not None:
-        doubt = _doubt_about_exit(site, senders, outer_receivers)
-        if doubt is not None:
-            return doubt
-    if outer_senders is not None and _may_be_out_of_reach(site, receivers, wanted):
-        return _PRIVATE_FORWARD
-    return HOLDS
+    return next(_doubts(site, senders, receivers, wanted), HOLDS)
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -126,25 +90,31 @@ def _up_to_controller(station: Station) -> Outcome:
     )
 
 
-def _doubt_about_exit(site: Site, senders: Sequence[_Side], outer: _Side) -> Outcome | None:
-    """Return the reason why an exit host may not forward the packets to their destinations, if any."""
-    for network in _networks_with_exit(site, senders):
-        if outer.addresses & guarded_addresses(site.topology):
-            return _GUARDED
-        if may_be_behind_exit_host(site.topology, network, outer.addresses):
-            return _UNKNOWN_ROUTE
-    return None
+def _doubts(
+    site: Site, senders: Sequence[_Side], receivers: Sequence[_Side], wanted: Ranges
+) -> Iterator[Outcome]:
+    """Yield the reasons why the outside may break an assertion that the model satisfies."""
+    for sender, receiver in product(senders, receivers):
+        if _is_outside(sender) == _is_outside(receiver):
+            continue
+        is_internet = sender.is_internet or receiver.is_internet
+        for box in _asserted_boxes(sender, receiver, wanted):
+            doubts: list[Doubt] = []
+            undoubted: list[Box] = []
+            for course in _list_courses(site, sender, receiver, box):
+                of_course = list(list_doubts(course, is_internet=is_internet))
+                doubts += of_course
+                undoubted += subtract(
+                    _arriving([course]), [doubt.connections for doubt in of_course], site.work
+                )
+            uncovered = subtract([box], undoubted, site.work)
+            for doubt in doubts:
+                if subtract(uncovered, [doubt.connections], site.work) != uncovered:
+                    yield doubt.outcome
 
 
-def _may_be_out_of_reach(site: Site, receivers: Sequence[_Side], wanted: Ranges) -> bool:
-    """Check whether the packets may need a port forward that only the neighbours of the exit host reach."""
-    networks = _networks_with_exit(site, receivers)
-    return any(privately_forwarded(site.topology, name) & wanted for name in networks)
-
-
-def _networks_with_exit(site: Site, sides: Sequence[_Side]) -> list[str]:
-    parties = chain.from_iterable(side.parties for side in sides)
-    return list(filter(site.ways.has_exit_host, {party.port.network for party in parties}))
+def _is_outside(side: _Side) -> bool:
+    return side.parties[0].port.is_uplink
 
 
 def _select(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
@@ -230,22 +200,28 @@ def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
     return (member for member in _all_members(side) if member.port.is_uplink or member.addresses & addresses)
 
 
-def _failures(
-    site: Site, sender: _Side, receiver: _Side, wanted: Ranges, pair: tuple[Station, Station]
-) -> Iterator[Outcome]:
-    """Yield an outcome for each part of the asserted connections that no certain way carries."""
+def _asserted_boxes(sender: _Side, receiver: _Side, wanted: Ranges) -> list[Box]:
+    """Return the asserted connections of each IP version that both sides have."""
     boxes = [
         Box(sender.addresses & of_version, receiver.addresses & of_version, wanted & OF_VERSION[version])
         for version, of_version in VERSIONS.items()
     ]
     boxes = [box for box in boxes if all(box)]  # A box is empty if one of its three sets is.
+    if sender.is_internet or receiver.is_internet:
+        return boxes[:1]  # For the internet, only the first common IP version is checked.
+    return boxes
+
+
+def _failures(
+    site: Site, sender: _Side, receiver: _Side, wanted: Ranges, pair: tuple[Station, Station]
+) -> Iterator[Outcome]:
+    """Yield an outcome for each part of the asserted connections that no certain way carries."""
+    boxes = _asserted_boxes(sender, receiver, wanted)
     if not boxes:
         sending, receiving = pair
         cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
         summary = f"{sending.name} cannot reach {receiving.name}"
         yield Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
-    if sender.is_internet or receiver.is_internet:
-        boxes = boxes[:1]  # For the internet, only the first common IP version is checked.
     for box in boxes:
         working = _arriving(_list_courses(site, sender, receiver, box))
         for sources, targets, services in subtract([box], working, site.work):

@@ -101,6 +101,8 @@ def usable_courses(sender: Party, receiver: Party, whole: Way, box: Box) -> Iter
 def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     """Keep the packets for which the sender has a route, and the receiver has a route back."""
     way = way._replace(destinations=way.destinations & _routed_along(way, sender, receiver))
+    if way.returns_inside is not None:
+        way = way._replace(sources=way.sources & way.returns_inside)
     answered = _routed_along(way, receiver, sender)
     if way.returns is not None:
         answered &= way.returns

@@ -18,7 +18,6 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     subnets,
 )
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import services
 from vswitchctl.diagnostics.verification.assertions.stations import (
     Label,
     Port,
@@ -31,63 +30,40 @@ from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import tunnel_addresses
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
-from vswitchctl.topology.queries.nat import split_port
 from vswitchctl.topology.queries.routing import next_hop_network, router_of
-from vswitchctl.topology.queries.through_host import find_exits
+from vswitchctl.topology.queries.through_host import find_exits, host_port_addresses
 
 OUTSIDE: Final[Label] = ("outside", "")
 
 _PRIVATE: Final = subnets(["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15"])
-_PUBLIC: Final = ((ROUTABLE & VERSIONS[4]) - _PRIVATE) | subnets(["2000::/3"])
+PUBLIC: Final = ((ROUTABLE & VERSIONS[4]) - _PRIVATE) | subnets(["2000::/3"])
 """The addresses that systems on the internet can have (RFC 6890)."""
 
-EXAMPLES: Final = (single_addresses(["203.0.113.5", "2001:db8:ffff::5"]), _PUBLIC, ROUTABLE)
+EXAMPLES: Final = (single_addresses(["203.0.113.5", "2001:db8:ffff::5"]), PUBLIC, ROUTABLE)
 """The example addresses for an outside system. The documentation ranges (RFC 5737, 3849) come first."""
 
 
 def internet(topology: Topology) -> Ranges:
     """Return the addresses that `outside` stands for in `always`."""
-    foreign = _PUBLIC - _declared_subnets(topology) - guarded_addresses(topology)
+    foreign = PUBLIC - declared_subnets(topology) - guarded_addresses(topology)
     return foreign & undeclared_addresses(topology)
 
 
+@derived(*GRAPH)
 def guarded_addresses(topology: Topology) -> Ranges:
-    """Return the addresses of hosts that the file names. The guard of an exit drops packets to them."""
+    """Return the hosts' addresses and host ports' subnets in the file, which the guard of an exit closes."""
     exits = find_exits(topology)
-    addresses = list(tunnel_addresses(topology).values()) if exits else []
+    guarded = single_addresses(tunnel_addresses(topology).values()) if exits else NOTHING
     for found in exits:
-        addresses += [str(address) for _, address in found.port_addresses]
-    return single_addresses(addresses)
+        guarded |= single_addresses(str(address) for _, address in found.port_addresses)
+        for host, address in host_port_addresses(topology):
+            if host == found.host:
+                guarded |= subnets([address])
+    return guarded
 
 
-def _declared_subnets(topology: Topology) -> Ranges:
+def declared_subnets(topology: Topology) -> Ranges:
     return subnets(subnet for network in topology.networks.values() for subnet in network.subnets)
-
-
-def may_be_behind_exit_host(topology: Topology, network: str, addresses: Ranges) -> bool:
-    """Check whether outside addresses may be in a network that the exit host of `network` keeps closed."""
-    foreign_private = addresses - _PUBLIC - _declared_subnets(topology)
-    exits = [found for found in find_exits(topology) if found.router == router_of(topology).get(network)]
-    unopened_by_exit = (foreign_private - subnets(found.opened) for found in exits)
-    return any(unopened_by_exit)
-
-
-def privately_forwarded(topology: Topology, network: str) -> Ranges:
-    """Return the services that a network's router forwards from a private address of its exit host."""
-    forwarded = NOTHING
-    router = topology.routers[router_of(topology)[network]]
-    for forward in router.forwards:
-        if not forward.host_address:
-            continue
-        private_address = single_addresses([forward.host_address]) - _PUBLIC
-        if not private_address:
-            continue
-        ports: list[int | str] = [forward.port]
-        for target in forward.to:
-            _, target_port = split_port(topology, target)
-            ports.append(target_port or forward.port)
-        forwarded |= services(forward.protocol, ports, version=4)
-    return forwarded
 
 
 @derived(*GRAPH)

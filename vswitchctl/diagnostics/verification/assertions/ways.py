@@ -44,6 +44,7 @@ from vswitchctl.model.document.nat import Range
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import routed_subnets
+from vswitchctl.topology.queries.through_host import Exit
 
 
 class Terminal(NamedTuple):
@@ -63,6 +64,8 @@ class Way(NamedTuple):
     - `pool` is set if the source address selects the address from `seen`.
     - `entity` is the router, floating IP or port forward. It is empty if the packets stay on the link.
     - `returns` has the source addresses, as the receiver sees them, to which its router sends replies back.
+    - `returns_inside` has the sources, as they are sent, to which the sender's router passes replies from
+      its outside network.
     - `networks` has the networks whose links must connect the two sides.
     - `outer_networks` has the networks by which a relayed way leaves the topology and enters it again.
     - `is_certain` is false if the way may or may not exist, for example because it leads through the outside.
@@ -78,6 +81,7 @@ class Way(NamedTuple):
     targets: Ranges | None = None
     port: int = 0
     returns: Ranges | None = None
+    returns_inside: Ranges | None = None
     networks: tuple[str, ...] = ()
     outer_networks: tuple[str, ...] = ()
     is_certain: bool = True
@@ -211,9 +215,9 @@ class Ways:
             self._delivered_by_receiver[receiver] = Ranges.union(delivered)
         return self._delivered_by_receiver[receiver]
 
-    def has_exit_host(self, network: str) -> bool:
-        """Check whether the router of an inside network reaches the outside through a host."""
-        return network in self._router_of and self._router_of[network].exit is not None
+    def exit_of(self, network: str) -> Exit | None:
+        """Return the exit that a transit network belongs to, or None for any other network."""
+        return self._exits.get(network)
 
     def multicast_addresses(self, network: str) -> Ranges:
         """Return the destinations that reach every station of a network, including its broadcasts."""
@@ -260,7 +264,7 @@ class Ways:
             yield from self._on_link(sender, receiver)
         legs = self._legs_of(sender)
         yield from self._through_router(legs, receiver)
-        yield from self._through_entrances(legs, receiver)
+        yield from self._through_entrances(sender, legs, receiver)
 
     def _through_router(self, legs: Mapping[str, list[_Leg]], receiver: Terminal) -> Iterator[Way]:
         """Yield the ways on which the sender's router delivers the packets itself."""
@@ -270,7 +274,9 @@ class Ways:
             if delivered:
                 yield leg.way._replace(destinations=delivered)
 
-    def _through_entrances(self, legs: Mapping[str, list[_Leg]], receiver: Terminal) -> Iterator[Way]:
+    def _through_entrances(
+        self, sender: Terminal, legs: Mapping[str, list[_Leg]], receiver: Terminal
+    ) -> Iterator[Way]:
         """Yield the ways that reach the outside network of the receiver's router, and enter it there."""
         router = self._router_of.get(receiver.port.network)
         if router is None or router.outside not in legs:
@@ -280,7 +286,8 @@ class Ways:
             for leg in legs[outside_network]:
                 self._work.spend()
                 if leg.router is None:  # The sender itself is in the outside network.
-                    yield from _joined(leg.way, entering)
+                    returns = _returned_into_outside(router, sender.port)
+                    yield from _joined(leg.way, entering._replace(returns=returns))
                 elif leg.way.seen:
                     # Another router delivers only IPv4 after source NAT. It sends IPv6 to its next hop.
                     yield from _joined(leg.way, entering._replace(is_on_host=False))
@@ -321,13 +328,15 @@ class Ways:
         """Split the packets that a sender gives to its router by the hop to which the router sends them."""
         entity = Section.ROUTERS.id(router.name)
         network = sender.port.network
-        returns = router.routed_into(network) if sender.port.is_uplink else self.delivered_to(sender)
+        returns = self.delivered_to(sender)
         for hop, destinations in router.table.items():
             way = sent._replace(destinations=sent.destinations & destinations, entity=entity)
             if not way.destinations:
                 continue
             if hop.network == router.outside:
-                for leaving in self._leaving(sender, way._replace(networks=(hop.network,)), router):
+                returns_inside = returns & _answerable_sources(router)
+                way = way._replace(returns_inside=returns_inside, networks=(hop.network,))
+                for leaving in self._leaving(sender, way, router):
                     if leaving.sources:
                         yield _Leg(leaving, hop, router)
             else:
@@ -463,6 +472,22 @@ class Ways:
         return way
 
 
+def _answerable_sources(router: RouterModel) -> Ranges:
+    """Return the inside addresses to which replies from outside return, by NAT or by a routed prefix."""
+    routed = (entrance.addresses for entrance in router.entrances if entrance.target is None)
+    return Ranges.union((VERSIONS[4], *routed))
+
+
+def _returned_into_outside(router: RouterModel, port: Port) -> Ranges:
+    """Return the sources whose replies get back to a station in the router's outside network."""
+    returned = router.routed_into(router.outside)
+    if port.is_uplink:
+        for hop, destinations in router.table.items():
+            if hop.via is not None and hop.via not in port.hops:  # This next hop is not behind the uplink.
+                returned -= destinations
+    return returned
+
+
 def _destinations_behind_uplink(leg: _Leg, lan: Port, receiver: Terminal) -> Ranges:
     """Return the destinations for which the packets of a leg leave through the uplink of a LAN."""
     if leg.router is None:
@@ -518,6 +543,7 @@ def _joined(first: Way, second: Way) -> Iterator[Way]:
         services=first.services & second.services,
         seen=seen,
         pool=first.pool,
+        returns_inside=first.returns_inside,
         is_certain=first.is_certain,
     )
     if way.sources and way.destinations and way.services:

@@ -1,0 +1,151 @@
+"""Find the connections with the outside whose fate depends on facts that the file lacks.
+
+An exit host forwards between a router and the devices of its default route, and the file does not say which
+addresses lie behind those. `features/through_host/rules.py` has the host's rules. Nor does the file say
+whether the systems behind one uplink can reach those that a router has behind another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
+
+from vswitchctl.diagnostics.verification.assertions.addresses import (
+    EVERY_ADDRESS,
+    parse_address,
+    single_addresses,
+    subnets,
+)
+from vswitchctl.diagnostics.verification.assertions.boxes import Box
+from vswitchctl.diagnostics.verification.assertions.connections import Course
+from vswitchctl.diagnostics.verification.assertions.outcome import Outcome
+from vswitchctl.diagnostics.verification.assertions.outside import PUBLIC, declared_subnets, guarded_addresses
+from vswitchctl.diagnostics.verification.assertions.parties import Site
+from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
+from vswitchctl.diagnostics.verification.assertions.stations import Port
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.queries.routing import next_hop_network, router_of
+from vswitchctl.topology.queries.through_host import Exit
+
+_GUARDED_TARGET: Final = Outcome(
+    "undecided",
+    "'to' has an address of a host, which a router with 'through_host' keeps closed to most packets",
+    remedy="leave the addresses of hosts, and the subnets of host ports, out of 'to'",
+)
+_PRIVATE_TARGET: Final = Outcome(
+    "undecided",
+    "'to' has private addresses, which an exit host forwards to only if its default route leads there",
+    remedy="select only public addresses, or list their subnet under the router's 'routes' without 'via'",
+)
+_GUARDED_SOURCE: Final = Outcome(
+    "undecided",
+    "'from' has an address of a host, which a router with 'through_host' keeps closed to most packets",
+    remedy="leave the addresses of hosts, and the subnets of host ports, out of 'from'",
+)
+_SOURCE_ON_OTHER_DEVICE: Final = Outcome(
+    "undecided",
+    "'from' has addresses that are private or in a route without 'via', and an exit host lets them in "
+    "only if its default route leads there",
+    remedy="select only addresses on the internet, or test the path with 'vswitchctl trace' instead",
+)
+_PRIVATE_FORWARD: Final = Outcome(
+    "undecided",
+    "the router has a port forward on a private address of its host, which 'from' may not reach",
+    remedy="test the path with 'vswitchctl trace' instead",
+)
+_BEHIND_OTHER_UPLINK: Final = Outcome(
+    "undecided",
+    "it has addresses behind an inside network of a router, and the path leads through another uplink",
+    remedy="route both sides with one router, or test the path with 'vswitchctl trace' instead",
+)
+
+
+class Doubt(NamedTuple):
+    """Connections that may fail outside the topology, and the outcome of an assertion that needs them."""
+
+    connections: Box
+    outcome: Outcome
+
+
+def list_doubts(course: Course, *, is_internet: bool) -> Iterator[Doubt]:
+    """Yield the doubts about a course. The internet is behind every uplink to which a route leads."""
+    sender = course.at_sender.party.port
+    receiver = course.at_receiver.party.port
+    site = course.at_sender.party.site
+    topology = site.topology
+    way = course.way
+    whole = Box(way.sources, way.targets or way.destinations, way.after_nat(way.services))
+    if receiver.is_uplink:
+        doubtful = list(_doubtful_targets(topology, site.ways.exit_of(receiver.network)))
+        if not is_internet:
+            doubtful.append((_behind_other_uplinks(site, receiver), _BEHIND_OTHER_UPLINK))
+        for targets, outcome in doubtful:
+            yield Doubt(whole._replace(targets=whole.targets & targets), outcome)
+    if sender.is_uplink:
+        doubtful = list(_doubtful_sources(topology, site.ways.exit_of(sender.network), way.entity))
+        if not is_internet:
+            doubtful.append((_behind_other_uplinks(site, sender), _BEHIND_OTHER_UPLINK))
+        for sources, outcome in doubtful:
+            yield Doubt(whole._replace(sources=whole.sources & sources), outcome)
+
+
+def _behind_other_uplinks(site: Site, uplink: Port) -> Ranges:
+    """Return the addresses that the file places behind the uplinks of routed networks, but not this one."""
+    routed = router_of(site.topology)
+    others = (station.port for station in site.uplinks if station.port.network in routed)
+    elsewhere = Ranges.union(_placed_behind(site.topology, port) for port in others)
+    return elsewhere - _placed_behind(site.topology, uplink)
+
+
+def _placed_behind(topology: Topology, uplink: Port) -> Ranges:
+    """Return the subnets of an uplink's network, and the routes other than a default route through it."""
+    placed = subnets(topology.networks[uplink.network].subnets)
+    for router in topology.routers.values():
+        for route in router.routes:
+            is_behind_uplink = parse_address(route.via) in uplink.hops
+            if is_behind_uplink and next_hop_network(topology, router, route) == uplink.network:
+                placed |= _without_default([route.to])
+    return placed
+
+
+def _without_default(prefixes: Iterable[object]) -> Ranges:
+    """Return the addresses of some routes. A default route says nothing about where an address lies."""
+    return subnets(prefix for prefix in prefixes if not str(prefix).endswith("/0"))
+
+
+def _unknown_private(topology: Topology) -> Ranges:
+    """Return the private addresses in no subnet of the file. A declared LAN is assumed to be reachable."""
+    return EVERY_ADDRESS - PUBLIC - declared_subnets(topology)
+
+
+def _doubtful_targets(topology: Topology, found: Exit | None) -> Iterator[tuple[Ranges, Outcome]]:
+    if found is not None:
+        yield guarded_addresses(topology), _GUARDED_TARGET
+        yield _unknown_private(topology) - subnets(found.opened), _PRIVATE_TARGET
+
+
+def _doubtful_sources(
+    topology: Topology, found: Exit | None, entrance: str
+) -> Iterator[tuple[Ranges, Outcome]]:
+    if found is None:
+        return
+    yield guarded_addresses(topology), _GUARDED_SOURCE
+    host_address = _host_addresses(topology).get(entrance)
+    if host_address is None:  # Only a forward with a `host_address` is open on every device.
+        yield _unknown_private(topology) | _without_default(found.opened), _SOURCE_ON_OTHER_DEVICE
+    elif host_address - PUBLIC:
+        yield EVERY_ADDRESS, _PRIVATE_FORWARD
+
+
+@derived(*GRAPH)
+def _host_addresses(topology: Topology) -> Mapping[str, Ranges]:
+    """Return the `host_address` of each port forward that has one."""
+    addresses = {}
+    for name, router in topology.routers.items():
+        for number, forward in enumerate(router.forwards, 1):
+            if forward.host_address:
+                entity = Section.ROUTERS.part(name, "forwards", number)
+                addresses[entity] = single_addresses([forward.host_address])
+    return addresses
