@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from tests.support.commands import inside
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.frames import socket_in
@@ -120,9 +121,10 @@ class Held(NamedTuple):
     identity: tuple[Any, ...]
 
 
-def hold(cleanup: ExitStack, path: str) -> Held:
-    client_name, address, port, server_name, own_port = PATHS[path]
+def hold(cleanup: ExitStack, path: tuple[str, str, int, str, int], source: str = "") -> Held:
+    client_name, address, port, server_name, own_port = path
     client = cleanup.enter_context(socket_in(client_name, socket.AF_INET, socket.SOCK_STREAM))
+    client.bind((source, 0))
     with socket_in(server_name, socket.AF_INET, socket.SOCK_STREAM) as listener:
         listener.bind(("", own_port))
         listener.listen()
@@ -175,7 +177,7 @@ def held(stack: Stack, tmp_path: Path) -> Iterator[dict[str, Held]]:
         cleanup.enter_context(outsider("isp", "wan-out", "198.51.100.1/24"))
         (tmp_path / "site.yaml").write_text(SITE)
         stack.apply(tmp_path / "site.yaml")
-        yield {path: hold(cleanup, path) for path in PATHS}
+        yield {name: hold(cleanup, path) for name, path in PATHS.items()}
 
 
 @pytest.mark.parametrize("name", [pytest.param(name, id=name.replace(" ", "-")) for name in CASES])
@@ -203,6 +205,57 @@ def test_the_plan_announces_the_connections_that_are_cut(
     assert cut == set(case.cut.split())
     assert unknown == set(case.unknown.split())
     assert set(case.kinds.split()) == {entry["kind"] for entry in entries} & {"recreated", "unplugged"}
+
+
+FAR = "172.16.5.9"
+LAB = ("  other:", "  lab: {tenant: blue, subnets: 172.16.0.0/16}\n  other:")
+ROUTED_LAB = ("  other:", "  lab: {tenant: red, subnets: 172.16.0.0/16, gateway: 172.16.0.1}\n  other:")
+SECOND_NIC = (
+    "ip: 10.1.0.11/24}}}\n  app1",
+    "ip: 10.1.0.11/24},\n    eth1: {network: lab, ip: 172.16.0.5/16}}}\n  app1",
+)
+
+SPARE = """\
+  spare: {kind: namespace, tenant: red, bridge: br-one, interfaces: {eth0: {network: back, ip: auto}}}
+"""
+
+ADDITIONS = {
+    "subnet-of-another-tenant": ([LAB], "inbound", ""),
+    "routed-subnet": ([ROUTED_LAB, ("[front, back]", "[front, back, lab]")], "inbound outbound", ""),
+    "second-interface": ([(LAB[0], LAB[1].replace("blue", "red")), SECOND_NIC], "inbound", "outbound"),
+    "floating-ip-of-a-neighbour": ([("floating: {", "floating: {198.51.100.7: spare, ")], "", "neighbour"),
+    "unrelated-subnet": ([(LAB[0], LAB[1].replace("172.16", "172.17"))], "", ""),
+}
+
+
+@pytest.mark.parametrize("name", ADDITIONS)
+def test_the_plan_announces_the_connections_that_an_addition_cuts(name, stack, tmp_path):
+    replacements, expected_cut, expected_unknown = ADDITIONS[name]
+    text = SITE.replace("protocol: tcp, ports: 22}", "protocol: tcp, ports: 22, from: outside}")
+    text = text.replace("links:", SPARE + "links:")
+    file = tmp_path / "site.yaml"
+    file.write_text(text)
+    with ExitStack() as cleanup:
+        cleanup.enter_context(outsider("isp", "wan-out", "198.51.100.1/24"))
+        for address in (FAR, "198.51.100.7"):
+            inside("ip", "address", "add", address, "dev", "eth0", namespace="isp")
+        stack.apply(file)
+        held = {
+            "inbound": hold(cleanup, PATHS["forward"], source=FAR),
+            "outbound": hold(cleanup, ("web1", FAR, 445, "isp", 445)),
+            "neighbour": hold(cleanup, ("web1", "198.51.100.7", 444, "isp", 444)),
+            "nat": hold(cleanup, PATHS["nat"]),
+            "routed": hold(cleanup, PATHS["routed"]),
+        }
+        for old, new in replacements:
+            text = text.replace(old, new)
+        file.write_text(text)
+        reply = stack.json("apply", str(file), "--yes")
+        cut = listed(reply, "connections", held)
+        unknown = listed(reply, "unknown", held)
+        assert cut == set(expected_cut.split())
+        assert unknown == set(expected_unknown.split())
+        assert survivors(held, held.keys() - cut - unknown) == held.keys() - cut - unknown
 
 
 def test_a_removed_forward_that_keeps_the_port_is_no_certain_cut(

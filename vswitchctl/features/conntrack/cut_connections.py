@@ -10,10 +10,13 @@ from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
 
+from vswitchctl.diagnostics.verification.assertions.addresses import parse_address
 from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
+from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.topology import Expect
 from vswitchctl.model.entity_id import Section
@@ -88,6 +91,7 @@ class Verdicts:
                 self.cut.setdefault(connection.sockets, connection)
             elif abandoned and _has_undeclared_end_in(connection, abandoned):
                 self.doubtful[connection.sockets] = connection
+        self._check_peers(self._remaining(connections))
         self._check_rules(self._remaining(connections))
         self._check_paths(self._remaining(connections))
         # A connection that is certainly cut is no longer doubtful.
@@ -146,6 +150,26 @@ class Verdicts:
                 self._before, self._after, user, successor
             )
         return self._keeps_zone_cache[user]
+
+    def _check_peers(self, connections: Sequence[OpenConnection]) -> None:
+        """Find the connections whose packets no longer go to the peer, because its address is taken."""
+        taken = TakenAddresses(self._rewiring)
+        for connection in connections:
+            sockets = connection.sockets
+            sides = (
+                (connection.client, connection.server, sockets.destination),
+                (connection.server, connection.client, sockets.source),
+            )
+            for end, peer, peer_address in sides:
+                if not end:
+                    continue
+                network = self._rewiring.interfaces[end].network
+                address = parse_address(peer_address)
+                is_claimed = not peer and address in taken.claimed.get(network, NOTHING)
+                if not peer and address in taken.routed_inside.get(network, NOTHING):
+                    self.cut.setdefault(sockets, connection)
+                elif is_claimed or address in taken.by_other_interface.get(end, NOTHING):
+                    self.doubtful[sockets] = connection
 
     def _check_rules(self, connections: Sequence[OpenConnection]) -> None:
         """Cut each connection that the new ACLs of one of its interfaces deny.

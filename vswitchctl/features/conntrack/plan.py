@@ -11,9 +11,11 @@ from vswitchctl.features.conntrack.cut_connections import Verdicts, find_abandon
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
 from vswitchctl.features.conntrack.outdated_translations import translations
 from vswitchctl.features.conntrack.revoked_connections import find_tightened_zones
+from vswitchctl.features.conntrack.taken_addresses import TakenAddresses, changes_outside_peer, inside_subnets
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import (
     CutConnection,
     InterruptionKind,
@@ -24,6 +26,7 @@ from vswitchctl.planning.feature_hooks import HostChange, PlanHooks
 from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
+from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.similar_names import list_some
 
 MAX_LISTED: Final = 2_000
@@ -40,6 +43,7 @@ class _Risks:
         self.forgetful = set[str]()
         self.changes_nat = False
         self.abandoned = find_abandoned_networks(self.rewiring)
+        self.taken = TakenAddresses(self.rewiring)
         if after is None or self.rewiring.is_unchanged:
             return
         for end in self.rewiring.touched:
@@ -56,7 +60,8 @@ class _Risks:
     @property
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
-        return bool(self.forgetful or self.changes_nat or self.rewiring.disturbed or self.abandoned)
+        changes_paths = self.rewiring.disturbed or self.abandoned or self.taken
+        return bool(self.forgetful or self.changes_nat or changes_paths)
 
 
 def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str) -> bool:
@@ -84,13 +89,24 @@ def _find_tightened(rewiring: Rewiring) -> set[str]:
     if loosened:
         old = old.model_copy(update={"acls": {**old.acls, **loosened}})
     if rewiring.is_unchanged and (old.acls, old.groups) == (new.acls, new.groups):
-        return set()
+        return _find_users_of_outside(old) if changes_outside_peer(old, new) else set()
     # `find_tightened_zones` identifies interfaces by zone, for which any unique number serves here.
     zones = defaultdict[tuple[str, ...], dict[int, str]](dict)
     for number, (end, filtered) in enumerate(filtered_interfaces(new).items()):
         if filtered.interface.enforced_acls and old.interface(end) is not None:
             zones[filtered.interface.acls][number] = end
     return set(find_tightened_zones(old, new, zones).values())
+
+
+def _find_users_of_outside(topology: Topology) -> set[str]:
+    """Return the interfaces with a rule whose addresses depend on the subnets of all networks."""
+    acls = {name for name, rules in topology.acls.items() if any(_depends_on_subnets(rule) for rule in rules)}
+    interfaces = filtered_interfaces(topology).items()
+    return {end for end, filtered in interfaces if acls.intersection(filtered.interface.enforced_acls)}
+
+
+def _depends_on_subnets(rule: Rule) -> bool:
+    return bool(rule.peer.outside or rule.peer.dns)
 
 
 def _only_allows_more(old: Sequence[Rule], new: Sequence[Rule]) -> bool:
@@ -157,7 +173,7 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
         name for name, rules in rewiring.old.acls.items() if not all(rule.stateful for rule in rules)
     }
     ends = []
-    for end in sorted({*risks.tightened, *risks.forgetful, *rewiring.disturbed}):
+    for end in sorted({*risks.tightened, *risks.forgetful, *rewiring.disturbed, *_find_misled(risks)}):
         interface = rewiring.interfaces.get(end)
         if interface is not None and (end not in before.zones or stateless.intersection(interface.acls)):
             ends.append(end)
@@ -169,6 +185,16 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
             message=f"may cut connections of {names} that are unknown, because only stateful ACLs and NAT "
             "track connections",
         )
+
+
+def _find_misled(risks: _Risks) -> Iterator[str]:
+    """Yield the interfaces that lose the route to a network of their router to another interface."""
+    old = risks.rewiring.old
+    for end, taken in risks.taken.by_other_interface.items():
+        interface = risks.rewiring.interfaces.get(end)
+        router = old.routers.get(router_of(old).get(interface.network, "")) if interface else None
+        if router is not None and taken & inside_subnets(old, router):
+            yield end
 
 
 def _describe(
