@@ -17,6 +17,7 @@ from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRE
 from vswitchctl.diagnostics.verification.assertions.attachments import attachment_of
 from vswitchctl.diagnostics.verification.assertions.boxes import Box, subtract
 from vswitchctl.diagnostics.verification.assertions.connections import Course, find_drops, usable_courses
+from vswitchctl.diagnostics.verification.assertions.deep_paths import check_depth
 from vswitchctl.diagnostics.verification.assertions.doubts import Doubt, list_doubts
 from vswitchctl.diagnostics.verification.assertions.outcome import (
     HOLDS,
@@ -80,7 +81,10 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
                     return broken
     if not is_checked:
         return NO_PAIR
-    return next(_doubts(site, senders, receivers, wanted), HOLDS)
+    all_senders = chain.from_iterable(map(_all_members, senders))
+    all_receivers = chain.from_iterable(map(_all_members, receivers))
+    too_deep = check_depth(site, all_senders, all_receivers)
+    return too_deep or next(_doubts(site, senders, receivers, wanted), HOLDS)
 
 
 def _up_to_controller(station: Station) -> Outcome:
