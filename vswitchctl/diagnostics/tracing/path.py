@@ -24,6 +24,7 @@ from vswitchctl.diagnostics.tracing.connection_state import (
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
 from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.portless_nat import find_obstacle
 from vswitchctl.diagnostics.tracing.translations import (
     TRANSLATED_FIELDS,
     TRANSLATED_TABLES,
@@ -274,7 +275,9 @@ class Walker:
             self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
         is_sent_on = any(followed_outputs) and not _is_dropped_behind_patch_ports(traced)
         continues = bool(traced.forks) or is_sent_on or followed_unresolved
-        if not continues and traced.steps:
+        stopped = [offset + number for number, step in enumerate(traced.steps) if step.exceeded]
+        self._walk.ends += stopped
+        if not continues and traced.steps and not stopped:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _follow_unresolved(self, traced: Traced, bridge: str) -> bool:
@@ -469,6 +472,8 @@ class Walker:
             # Restore the packet's original addresses and ports, and apply NAT here instead.
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
+            if self._meets_obstacle(fork, zone, fields, translation, offset + fork.step):
+                return
             if translation is not None:
                 self._record_translation(translation, offset + fork.step)
                 fields = apply_translation(fields, translation)
@@ -478,6 +483,18 @@ class Walker:
             tracked |= original_fields(connection, self._given_connection, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
         self._continue_in(fork.bridge, flow, fork.table, offset + fork.step)
+
+    def _meets_obstacle(
+        self, fork: Fork, zone: int, fields: dict[str, str], translation: Translation | None, step: int
+    ) -> bool:
+        """Check whether a limit of NAT ends the path of a request, and record it."""
+        if self._translations or not ("sctp" in fields or "nw_proto" in fields):
+            return False
+        datapath = self._names.bridge(fork.bridge).datapath_type
+        obstacle = find_obstacle(fields, translation, self._dump_conntrack(fork, zone), datapath)
+        if obstacle is not None:
+            self._walk.obstacle = obstacle._replace(step=step)
+        return obstacle is not None
 
     def _record_translation(self, translation: Translation, step: int) -> None:
         """Add a translation to the path, and apply it to the packet that later runs start from."""

@@ -109,7 +109,9 @@ class Judge(FlowOrigins):
     def _explain_miss(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination
     ) -> Decision:
-        """Explain what happens to a packet that is known not to reach its destination."""
+        """Explain what happens to a packet whose path ends before its destination."""
+        if walk.obstacle:
+            return Decision(walk.obstacle.verdict, walk.obstacle.reason, walk.obstacle.step)
         if source.end in walk.reached or (source.via and source.via in walk.reached):
             receiver = source.end if source.end in walk.reached else source.via
             step = walk.reached[receiver]
@@ -192,6 +194,8 @@ class Judge(FlowOrigins):
         if last in walk.mirror_ports:
             return Decision("dropped", _mirror_sentence(walk.mirror_ports[last], step.bridge), None)
         drop = Drop(self, walk, last, packet, source)
+        if step.exceeded:
+            return drop.with_reason(f"{step.exceeded.reason}; {step.exceeded.remedy}")
         if is_foreign(step):
             return drop.with_reason("a flow that vswitchctl did not install drops the packet")
         cause = self.owner(step) if cookies.is_blocked(step.cookie) else None

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.tracing.portless_nat import Obstacle
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.trace_text import Output, TraceStep
@@ -75,6 +76,7 @@ class Walk:
     - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
     - `undecided` maps an uplink to the reason why the trace cannot tell which host receives the frame next.
     - `choices` has the steps that choose among equal paths, and `equal_ports` has all of their options.
+    - `obstacle` is set if the path ends at a limit of NAT.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
     """
 
@@ -96,6 +98,7 @@ class Walk:
     undecided: dict[str, str] = field(default_factory=dict)
     choices: dict[int, Choice] = field(default_factory=dict)
     equal_ports: dict[int, set[tuple[str, int]]] = field(default_factory=dict)
+    obstacle: Obstacle | None = None
     is_cut_off: bool = False
 
     def way_to(self, step: int) -> list[int]:
