@@ -54,11 +54,6 @@ def test_the_stages_come_first_and_the_verdict_last(cli: CommandLine, api: Serve
     assert "acl_to" in cli.run("trace", "a", "b", "-v").out
 
 
-def test_the_flows_are_printed_if_an_older_daemon_sends_no_stages(cli: CommandLine, api: Served) -> None:
-    api.service.trace_views["a"] = view(delivered=False)
-    assert cli.run("trace", "a", "b").out == cli.run("trace", "a", "b", "--verbose").out
-
-
 def test_what_arrives_exits_with_0_and_json_is_the_view(cli: CommandLine, api: Served) -> None:
     api.service.trace_views["a"] = view(delivered=True)
     result = cli.run("trace", "a", "b", "--json")

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS, Peers
 from vswitchctl.cluster.silent_host import silent_host
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.hosts import PeerRequest
@@ -138,7 +138,5 @@ class SiteFaults:
                 HealthView.model_validate_json(line)
                 for line in self._peers.ask(host, _HEALTH_REQUEST).lines()
             ]
-        except UserError:  # Report no faults for a host whose daemon is too old to have the health API.
-            return ()
         except Unreachable as error:
             return (silent_host(host, error),)

@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
-from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner, PortKey
@@ -161,12 +161,6 @@ def test_a_packet_arrives_if_one_copy_does():
     walk = routed_walk()
     walk.arrive("up", Exit("br-2", 3, 3, 2, "203.0.113.1"), {})
     assert place_of_loss("hv2", Blockage(bridge="br-2", port="eno1"), walk) is None
-
-
-def test_an_older_release_has_no_known_faults():
-    faults = SiteFaults("hv1", peers=Peer(NotFound("no such route")))
-    faults.require_running("hv2")
-    assert not faults.blocks_packets
 
 
 def test_a_silent_host_is_asked_once():
