@@ -66,6 +66,10 @@ nodes:
     kind: namespace
     bridge: br-hops
     interfaces: {eth0: {network: web, ip: [10.1.1.15/24, 10.1.0.15/24, "fd00:11::15/64", "fd00:1::15/64"]}}
+  twin:
+    kind: namespace
+    bridge: br-hops
+    interfaces: {eth0: {network: web, ip: [10.1.0.20/24, 10.1.0.120/24, "fd00:1::20/64", "fd00:1::21/64"]}}
   aside: {kind: namespace, bridge: br-hops, interfaces: {eth0: {network: web, ip: 10.1.1.16/24}}}
   narrow: {kind: namespace, bridge: br-hops, interfaces: {eth0: {network: web, ip: 10.1.0.17/32}}}
   bare: {kind: namespace, bridge: br-hops, interfaces: {eth0: {network: web}}}
@@ -78,7 +82,7 @@ def hops(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[St
     file.write_text(TOPOLOGY)
     with outsider("site", "hops-wan", "198.51.100.1/24"), outsider("office", "hops-lan", "10.1.0.99/24"):
         shared.apply(file)
-        until_addressed("a", "db1", "box", "listener", "second")
+        until_addressed("a", "db1", "box", "listener", "second", "twin")
         yield shared
         shared.cli("destroy", "hops", "--yes")
 
@@ -95,6 +99,8 @@ def hops(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[St
         ("second", "10.1.0.11"),
         ("second", "10.1.1.16"),
         ("second", "fd00:1::11"),
+        ("twin", "10.2.0.11"),
+        ("twin", "fd00:2::11"),
         ("narrow", "10.1.0.11"),
         ("narrow", "10.2.0.11"),
         ("listener", "fd00:2::11"),  # The default route comes from a router advertisement.

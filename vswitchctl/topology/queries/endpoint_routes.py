@@ -19,7 +19,7 @@ from vswitchctl.topology.queries.routing import (
     routed_subnets,
     router_of,
 )
-from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
+from vswitchctl.topology.queries.virtual_ips import sort_virtual_last
 
 _DEFAULT: Final = {4: "0.0.0.0/0", 6: "::/0"}
 
@@ -77,7 +77,7 @@ def choose_source_address(topology: Topology, end: str, destination: str) -> str
     the one that shares the longest prefix with the destination (RFC 6724 section 5, rule 8).
     """
     target = ip_address(destination)
-    addresses = map(ip_interface, sort_virtual_ips_last(topology, end))
+    addresses = map(ip_interface, _sort_by_preference(topology, end, target.version))
     candidates = [address for address in addresses if address.version == target.version]
     if len(candidates) > 1 and target.version == 6:
         candidates.sort(key=lambda address: -_common_prefix_length(address, int(target)))
@@ -86,6 +86,18 @@ def choose_source_address(topology: Topology, end: str, destination: str) -> str
         next_hop = ip_address(route.via) if route and route.via else target
         candidates.sort(key=lambda address: next_hop not in address.network)
     return str(candidates[0].ip) if candidates else ""
+
+
+def _sort_by_preference(topology: Topology, end: str, version: int) -> tuple[str, ...]:
+    """Sort the addresses of an endpoint for the case that several suit a destination equally well.
+
+    A namespace gets its addresses in alphabetical order. Linux prefers the oldest IPv4 address of a subnet,
+    but the newest IPv6 address (ipv6_link_dev_addr in net/ipv6/addrconf.c). A virtual IP may be elsewhere.
+    """
+    node, name = _locate(topology, end)
+    interface = node.interfaces[name]
+    texts = interface.ip if isinstance(node, Vm) else sorted(interface.ip, reverse=version == 6)
+    return sort_virtual_last(topology, interface.network, texts)
 
 
 def _common_prefix_length(source: IPv4Interface | IPv6Interface, destination: int) -> int:

@@ -7,7 +7,7 @@ holder with ARP and neighbor discovery.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cache
 from ipaddress import ip_address, ip_interface, ip_network
 
@@ -87,13 +87,15 @@ def possible_holders(topology: Topology, network: str, address: str) -> tuple[st
 def sort_virtual_ips_last(topology: Topology, end: str) -> tuple[str, ...]:
     """Return the addresses of an interface, with the virtual IPs last in each IP version."""
     interface = topology.interface(end)
-    if interface is None:
-        return ()
-    versions = [6 if ":" in text else 4 for text in interface.ip]
+    return () if interface is None else sort_virtual_last(topology, interface.network, interface.ip)
+
+
+def sort_virtual_last(topology: Topology, network: str, addresses: Sequence[str]) -> tuple[str, ...]:
+    versions = [6 if ":" in text else 4 for text in addresses]
     if len(versions) == len(set(versions)):
-        return interface.ip  # No IP version has a second address.
+        return tuple(addresses)  # No IP version has a second address.
 
     def is_virtual(text: str) -> bool:
-        return bool(possible_holders(topology, interface.network, strip_prefix_length(text)))
+        return bool(possible_holders(topology, network, strip_prefix_length(text)))
 
-    return tuple(sorted(interface.ip, key=is_virtual))
+    return tuple(sorted(addresses, key=is_virtual))
