@@ -390,3 +390,15 @@ def test_a_summary_names_every_port_that_opens_to_the_outside() -> None:
 def test_the_kind_of_address_does_not_read_as_part_of_an_exception() -> None:
     words = with_way("all traffic except tcp (IPv4); udp (IPv6)", " by multicast")
     assert words == "all traffic by multicast except tcp (IPv4); udp (IPv6) by multicast"
+
+
+def test_a_client_behind_the_address_of_the_exit_host_is_named():
+    text = replaced(
+        TENANTS,
+        (DENY, ""),
+        ("floating: {192.0.2.9: b}", "transit: 198.19.0.0/30, forwards: {port: 80, to: b}"),
+        ("10.2.0.11/24}", "10.2.0.11/24, acls: b}"),
+        ("acls:\n", "acls:\n  b: [{direction: in, action: allow, protocol: tcp, from: 198.19.0.0/16}]\n"),
+    )
+    lines = traffic(text, ("198.19.0.0/16", "10.9.0.0/16"))
+    assert "lost tcp 80: a:eth0 → b:eth0, through the host's address, not certain" in lines

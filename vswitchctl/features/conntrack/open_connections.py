@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -13,9 +13,12 @@ from vswitchctl.drivers.conntrack.select import is_open
 from vswitchctl.features.conntrack.views import PROTOCOLS_WITH_PORTS
 from vswitchctl.features.conntrack.zone_users import Translates, translating_routers, zone_users
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, Ends
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.connections import ConnectionQuery
 from vswitchctl.planning.rewiring import Rewiring, addresses_of
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.topology.queries.nat import floating_target
+from vswitchctl.topology.queries.through_host import find_exits
 
 MAX_ENTRIES: Final = 50_000
 """A plan examines at most this many conntrack entries on each host."""
@@ -34,7 +37,8 @@ class Sockets(NamedTuple):
 class OpenConnection(NamedTuple):
     """A conntrack entry with its interfaces. `client` or `server` is empty for an undeclared system.
 
-    The entry is in the zone of either the interface `end` or the NAT router `router`.
+    The entry is in the zone of either the interface `end` or the NAT router `router`. If the entry knows the
+    client only by a translated address, `hidden_client` has the interface behind that address.
     """
 
     entry: Connection
@@ -43,6 +47,7 @@ class OpenConnection(NamedTuple):
     server: str
     end: str = ""
     router: str = ""
+    hidden_client: str = ""
 
 
 def _sockets(protocol: str, ends: Ends) -> Sockets:
@@ -85,6 +90,39 @@ class _Peers:
         return ""
 
 
+class _HiddenClients:
+    """Finds the client of a connection that has left through NAT, and has come back to the topology."""
+
+    def __init__(self, topology: Topology, connections: Iterable[OpenConnection]) -> None:
+        self._topology = topology
+        self._exit_hosts = {str(found.transits[0].host) for found in find_exits(topology)}
+        # The keys have the protocol, the source address and both ports with which a connection has left.
+        self._clients = defaultdict[tuple[str, str, int, int], set[str]](set)
+        self._outer_ports: dict[Sockets, int] = {}
+        for connection in connections:
+            entry = connection.entry
+            if connection.router and "dst" in entry.translated:
+                self._outer_ports[connection.sockets] = entry.original.destination_port
+            if connection.router and connection.client and "src" in entry.translated:
+                left = _reversed(entry.protocol, entry.reply)
+                # An exit host masquerades the connection once more, but keeps its ports if it can.
+                for source in (left.source, *self._exit_hosts):
+                    key = left.protocol, source, left.source_port, left.destination_port
+                    self._clients[key].add(connection.client)
+
+    def find(self, sockets: Sockets) -> str:
+        """Return the client's interface, or '' unless exactly one fits."""
+        outer_port = self._outer_ports.get(sockets, sockets.destination_port)
+        clients = self._clients.get((sockets.protocol, sockets.source, sockets.source_port, outer_port), ())
+        if len(clients) == 1:
+            return min(clients)
+        for router in self._topology.routers.values():
+            if sockets.source in router.floating:  # Another host may have translated the source.
+                target = floating_target(self._topology, router, sockets.source)
+                return "" if target is None else target.end
+        return ""
+
+
 class OpenConnections:
     """The open TCP, UDP and SCTP connections of some interfaces and NAT routers on this host.
 
@@ -116,6 +154,13 @@ class OpenConnections:
         self.is_complete = len(self._entries) < MAX_ENTRIES
 
     def __iter__(self) -> Iterator[OpenConnection]:
+        connections = list(self._list_connections())
+        hidden = _HiddenClients(self._rewiring.old, connections)
+        for connection in connections:
+            hidden_client = "" if connection.client else hidden.find(connection.sockets)
+            yield connection._replace(hidden_client=hidden_client)
+
+    def _list_connections(self) -> Iterator[OpenConnection]:
         entries = [entry.opened for entry in self._entries if self._is_live(entry)]
         if not entries:
             return

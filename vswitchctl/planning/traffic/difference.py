@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import subnets
+from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, subnets
 from vswitchctl.diagnostics.verification.assertions.boxes import Box, merge, subtract
 from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
 from vswitchctl.diagnostics.verification.assertions.parties import Site
@@ -32,7 +32,7 @@ class Difference(NamedTuple):
 
     `is_implied` is true for a side way, such as link-local addresses or NAT, between stations that can also
     use their primary addresses for the same services. It is also true if an unchanged sender may be relayed
-    to a receiver, because the receiver's change for the outside says as much.
+    to a receiver, and the receiver's change for the outside says as much.
     """
 
     gained: bool
@@ -53,6 +53,8 @@ class Comparison:
         self.groups = list_groups(*self._sites)
         self._areas = {group: _find_areas(group) for group in self.groups}
         self._find_inside = cache(self._collect_inside)
+        # The services that each receiver gains or loses for most addresses of the outside.
+        self._changed_for_outside: dict[tuple[Group, bool], Ranges] = {}
 
     def list_differences(self) -> Iterator[Difference]:
         """Yield the traffic from the outside first, so that a work limit cuts off less important traffic."""
@@ -140,7 +142,12 @@ class Comparison:
 
     def _mark_implied(self, found: Difference, direct: Iterable[Box]) -> Iterator[Difference]:
         """Split a difference into the services that also pass between the primary addresses, and the rest."""
-        if found.path.is_relayed and not found.is_certain and not found.sender.group.may_send_otherwise:
+        key = found.receiver.group, found.gained
+        for_outside = self._changed_for_outside.get(key, NOTHING)
+        if found.sender.group.port.is_uplink and _has_most_addresses(found.box.sources):
+            self._changed_for_outside[key] = for_outside | _received(found)
+        is_like_outside = found.path.is_relayed and not _received(found) - for_outside
+        if is_like_outside and not found.is_certain and not found.sender.group.may_send_otherwise:
             yield found._replace(is_implied=True)
             return
         if not _is_side_way(found):
@@ -161,6 +168,10 @@ class Comparison:
         for some, is_implied in ((not_implied, False), (sent - not_implied, True)):
             if some:
                 yield found._replace(box=found.box._replace(services=some), is_implied=is_implied)
+
+
+def _has_most_addresses(some: Ranges) -> bool:
+    return any(2 * (some & version).size > version.size for version in VERSIONS.values())
 
 
 def _is_side_way(found: Difference) -> bool:
