@@ -6,6 +6,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Sequence
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -113,6 +114,16 @@ def test_a_fat_tree_uses_and_traces_all_of_its_cores(stack: Stack, apply: Apply,
     text = stack.cli("trace", "client", "server")
     assert "bridge left shares the connections among equal paths, through up1, up2" in text
     assert "left, up2, core4, down2, right: delivered" in text
+
+
+def test_a_trace_counts_the_paths_that_it_leaves_out(stack: Stack, apply: Apply) -> None:
+    upper = product(("left", "middle"), ("up1", "up2"))
+    lower = product(("middle", "right"), ("down1", "down2"))
+    links = [*upper, *lower]
+    apply(fabric(links, "veth"))
+    forth = stack.json("trace", "client", "server")["forth"]
+    assert (len(forth["paths"]), forth["untraced_paths"]) == (3, 1)
+    assert "1 more over the same links: not traced" in stack.cli("trace", "client", "server")
 
 
 @pytest.mark.parametrize("kind", ["patch", "veth"])

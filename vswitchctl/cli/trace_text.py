@@ -33,10 +33,6 @@ def print_stages(view: TraceView) -> None:
 
     The stages of the reply packet are listed only if the reply does not arrive.
     """
-    # Print the OpenFlow flows if the daemon is too old to report stages such as ACL and NAT.
-    if not view.forth.stages:
-        print_flows(view)
-        return
     lines = [_stage_line(stage) for stage in view.forth.stages]
     lines += _path_lines(view.forth)
     if view.back is not None and view.back.verdict == "delivered":
@@ -54,6 +50,8 @@ def _path_lines(way: Way) -> list[str]:
     for path in way.paths:
         links = f" (over {', '.join(path.links)})" if path.links else ""
         lines.append(_line("path", f"{', '.join(path.bridges)}{links}: {path.verdict}"))
+    if way.untraced_paths:
+        lines.append(_line("path", f"{way.untraced_paths} more over the same links: not traced"))
     return lines
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Generator, Mapping, Sequence
+from itertools import pairwise
 
 from vswitchctl.diagnostics.tracing.path import Command, Walker
 from vswitchctl.diagnostics.tracing.walk import Walk
@@ -15,6 +16,10 @@ from vswitchctl.pipeline.registers import OUT_PORT
 
 Hashes = Mapping[str, int]
 """The hash of a packet on each bridge that it enters from a device. The default is 0."""
+
+_Lookup = tuple[str, str]
+_END: _Lookup = ("", "")
+"""This follows the last choice of a path."""
 
 
 def trace_equal_paths(
@@ -27,7 +32,7 @@ def trace_equal_paths(
     walks: dict[tuple[tuple[str, int], ...], Walk] = {}
     pending: deque[Hashes] = deque([{}])
     tried: list[Hashes] = [{}]
-    explored = set[tuple[str, str]]()
+    explored = set[_Lookup]()
     while pending:
         hashes = pending.popleft()
         walk = yield from create_walker(hashes).asking(bridge, port)
@@ -45,13 +50,33 @@ def trace_equal_paths(
     return list(walks.values())
 
 
+def count_equal_paths(walks: Sequence[Walk]) -> int:
+    """Count the paths that the choices of the traced ones can be combined to."""
+    onward = defaultdict[_Lookup, set[tuple[tuple[str, int], _Lookup]]](set)
+    first = _END
+    for walk in walks:
+        lookups = [*(_lookup(walk, number) for number in walk.choices), _END]
+        first = lookups[0]
+        for number, (lookup, following) in zip(walk.choices, pairwise(lookups), strict=True):
+            onward[lookup].add((chosen_port(walk, number), following))
+    counts = {_END: 1}
+
+    def count_from(lookup: _Lookup) -> int:
+        if lookup not in counts:
+            counts[lookup] = 1  # This ends the count if a packet passes a flow twice.
+            counts[lookup] = sum(count_from(following) for _, following in onward[lookup])
+        return counts[lookup]
+
+    return max(count_from(first), len(walks))
+
+
 def _with_hash(hashes: Hashes, bridge: str, value: int) -> Hashes:
     """Return a copy with another hash for one bridge. It has no defaults, so it can be compared."""
     changed = {**hashes, bridge: value}
     return {name: its_hash for name, its_hash in changed.items() if its_hash}
 
 
-def _lookup(walk: Walk, number: int) -> tuple[str, str]:
+def _lookup(walk: Walk, number: int) -> _Lookup:
     """Identify the flow of a step by its bridge and its match."""
     step = walk.steps[number]
     return step.bridge, step.match
@@ -63,7 +88,7 @@ def chosen_port(walk: Walk, number: int) -> tuple[str, int]:
 
 def _note_equal_ports(walks: Sequence[Walk]) -> None:
     """Tell each walk which ports the same flows have chosen in all of the walks."""
-    ports = defaultdict[tuple[str, str], set[tuple[str, int]]](set)
+    ports = defaultdict[_Lookup, set[tuple[str, int]]](set)
     for walk in walks:
         for number in walk.choices:
             ports[_lookup(walk, number)].add(chosen_port(walk, number))

@@ -13,14 +13,14 @@ from ipaddress import ip_address, ip_interface
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
-from vswitchctl.drivers.forwarding.exit_routes import find_exit_ways, find_obstacle
+from vswitchctl.drivers.forwarding.exit_routes import find_exit_ways, find_inbound_obstacle, find_obstacle
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.model.views.trace import TraceRequest, TraceView
+from vswitchctl.model.views.trace import TraceRequest, TraceView, Verdict, Way
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes, uplinks_of
-from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
+from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits, port_range
 
 TraceInward = Callable[[str, str, str], TraceView]
 """Traces the packet from an uplink. The arguments are the uplink, the source IP and the destination IP."""
@@ -39,6 +39,41 @@ def with_forwarded_destination(
             ipv4_transit = exit_.transits[0]
             return request.model_copy(update={"to": str(ipv4_transit.router)})
     return request
+
+
+def check_way_in(forth: Way, packet: Packet, source: Sender, intent: Intent, host: str) -> Way:
+    """Correct a successful trace from the uplink of an exit if its host would not pass the packet to it."""
+    exit_ = next((exit_ for exit_ in find_exits(source.topology) if exit_.uplink == source.end), None)
+    connection = packet.connection
+    if exit_ is None or connection is None or forth.verdict not in ("delivered", "answered"):
+        return forth
+    sender = ip_address(connection.source)
+    protocol = PROTOCOL_NAMES.get(int(connection.protocol), "")
+    # A forward with a `host_address` is open on every device of the host.
+    named_ports = (ports for (other, ports), _ in exit_.port_addresses if other == protocol)
+    is_to_router = connection.destination == str(exit_.transits[0].router)
+    if is_to_router and any(int(connection.destination_port) in port_range(ports) for ports in named_ports):
+        return forth
+    if exit_ in exits_on(source.stored, host):
+        exit_devices = {other.device for _, other in _list_exits(intent, host)}
+        reason = find_inbound_obstacle(exit_, sender, ip_address(connection.destination), exit_devices)
+        return (
+            _not_let_in(forth, "dropped", f"the host drops the packet, because {reason}") if reason else forth
+        )
+    if any(sender in prefix for prefix in exit_.opened):
+        sentence = (
+            f"the exit host drops the packet unless its default route leads to {sender}. To find out, "
+            f"trace the packet on host {exit_.host or source.stored.home}"
+        )
+        return _not_let_in(forth, "unknown", sentence)
+    return forth
+
+
+def _not_let_in(forth: Way, verdict: Verdict, sentence: str) -> Way:
+    stage = forth.stages[0].model_copy(update={"text": sentence, "stops": verdict == "dropped", "hops": ()})
+    return Way(
+        packet=forth.packet, bridge=forth.bridge, verdict=verdict, sentence=sentence, hops=(), stages=(stage,)
+    )
 
 
 def follow_through_host(

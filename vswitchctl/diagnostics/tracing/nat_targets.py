@@ -1,20 +1,23 @@
-"""Find the endpoint to which NAT sends a traced packet."""
+"""Find the endpoint to which NAT sends a traced packet, and the other targets of a port forward."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Address
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.packet import first_packet, protocol_and_port
+from vswitchctl.diagnostics.tracing.packet import address_of, first_packet, protocol_and_port
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
-from vswitchctl.model.views.trace import TraceRequest
-from vswitchctl.topology.queries.nat import Target, find_nat_target, outer_owner
+from vswitchctl.errors import UserError
+from vswitchctl.model.views.trace import TraceRequest, TraceView
+from vswitchctl.pipeline.client_shares import FIRST_PORT_BIT, count_shares
+from vswitchctl.topology.queries.nat import Target, find_nat_target, forward_targets, outer_owner
 from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.similar_names import list_some
 
 
 def find_traced_target(
@@ -26,19 +29,8 @@ def find_traced_target(
     health checks and on existing connections. A preliminary trace then finds the target.
     """
 
-    def cross(node: str) -> HostNames:
-        try:
-            return hosts.cross(source.stored, node)
-        except HostDown:  # The final trace reports the failed host if the packet needs that host.
-            return hosts.names.without_bridge(node)
-
     def ask_switch(targets: Sequence[Target]) -> Target:
-        packet = first_packet(request, headers, source, None)
-        if not packet.has_route:
-            return targets[0]
-        walker = Walker(hosts.appctl, hosts.names, packet, {}, cross=cross)
-        walk = walker.from_port(source.bridge, source.port)
-        addresses = {translation.after[0] for translation in walk.translations if translation.side == "dst"}
+        addresses = {address for address, _ in _find_translated_destinations(hosts, source, request, headers)}
         for target in targets:
             if str(IPv4Address(target.address)) in addresses:
                 return target
@@ -52,3 +44,76 @@ def find_traced_target(
     protocol, port = protocol_and_port(request, headers)
     nat_target = find_nat_target(source.topology, address, protocol, port, ask_switch)
     return None if nat_target is None else f"{source.topology.name}/{nat_target.end}"
+
+
+def describe_other_targets(
+    view: TraceView,
+    hosts: Hosts,
+    source: Sender,
+    request: TraceRequest,
+    headers: Headers,
+    trace: Callable[[Headers], TraceView],
+) -> TraceView:
+    """Add the targets of a port forward with which a new connection has another result.
+
+    `trace` repeats the trace with other headers.
+    """
+    if request.established or request.ct_state or request.connection:
+        return view
+    protocol, _ = protocol_and_port(request, headers)
+    differing = []
+    for port, address in _list_other_targets(hosts, source, request, headers):
+        try:
+            other = trace(headers | {f"{protocol}_src": str(port)})
+            name = other.to
+            is_delivered = other.delivered
+        except (UserError, HostDown):  # The target is not connected, or its host is down.
+            name = address
+            is_delivered = False
+        if is_delivered != view.delivered:
+            differing.append(f"{name} (source port {port})")
+    if not differing:
+        return view
+    result = "fails" if view.delivered else "works"
+    remark = f"the port forward has other targets, and the connection {result} with {list_some(differing)}"
+    return view.model_copy(update={"sentence": f"{view.sentence}; {remark}"})
+
+
+def _list_other_targets(
+    hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
+) -> Iterator[tuple[int, str]]:
+    """Yield a source port and the address of each further target that the switch can choose."""
+    address = address_of(request.to or headers.get("nw_dst"))
+    protocol, port = protocol_and_port(request, headers)
+    targets = forward_targets(source.topology, address, protocol, port) if address else []
+    if len(targets) < 2:
+        return
+    seen = _find_translated_destinations(hosts, source, request, headers)
+    source_port = int(headers.get(f"{protocol}_src") or request.source_port)
+    # These source ports lead to all other shares, whatever the hash of the client's address is.
+    for share in range(1, count_shares(len(targets))):
+        if not seen or len(seen) == len(targets):
+            return
+        other_port = source_port ^ (share << FIRST_PORT_BIT)
+        other_headers = headers | {f"{protocol}_src": str(other_port)}
+        found = _find_translated_destinations(hosts, source, request, other_headers) - seen
+        seen |= found
+        yield from ((other_port, target_address) for target_address, _ in found)
+
+
+def _find_translated_destinations(
+    hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
+) -> set[tuple[str, str]]:
+    """Follow a packet without judging it, and return the address and the port that NAT sends it to."""
+
+    def cross(node: str) -> HostNames:
+        try:
+            return hosts.cross(source.stored, node)
+        except HostDown:  # The final trace reports the failed host if the packet needs that host.
+            return hosts.names.without_bridge(node)
+
+    packet = first_packet(request, headers, source, None)
+    if not packet.has_route:
+        return set()
+    walk = Walker(hosts.appctl, hosts.names, packet, {}, cross=cross).from_port(source.bridge, source.port)
+    return {translation.after for translation in walk.translations if translation.side == "dst"}

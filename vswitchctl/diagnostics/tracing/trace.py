@@ -18,8 +18,17 @@ from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, nor
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.diagnostics.tracing.dns_names import resolve_destination
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
-from vswitchctl.diagnostics.tracing.equal_paths import Hashes, chosen_port, trace_equal_paths
-from vswitchctl.diagnostics.tracing.exit_host import follow_through_host, with_forwarded_destination
+from vswitchctl.diagnostics.tracing.equal_paths import (
+    Hashes,
+    chosen_port,
+    count_equal_paths,
+    trace_equal_paths,
+)
+from vswitchctl.diagnostics.tracing.exit_host import (
+    check_way_in,
+    follow_through_host,
+    with_forwarded_destination,
+)
 from vswitchctl.diagnostics.tracing.feature_hooks import (
     TracedService,
     TraceHooks,
@@ -32,7 +41,7 @@ from vswitchctl.diagnostics.tracing.first_hop import (
 )
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
-from vswitchctl.diagnostics.tracing.nat_targets import find_traced_target
+from vswitchctl.diagnostics.tracing.nat_targets import describe_other_targets, find_traced_target
 from vswitchctl.diagnostics.tracing.no_route import describe_missing_route
 from vswitchctl.diagnostics.tracing.packet import (
     Packet,
@@ -126,7 +135,14 @@ class TraceService:
         return view.model_copy(update={"sentence": f"{name} resolves to {address}; {view.sentence}"})
 
     def _trace_from(self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> TraceView:
-        """Trace the packet from a known sender. If it is delivered and expects a reply, trace that too."""
+        """Trace a connection from a known sender, and compare it with those to a forward's other targets."""
+        trace = partial(self._trace_connection, hosts, source, request)
+        return describe_other_targets(trace(headers), hosts, source, request, headers, trace)
+
+    def _trace_connection(
+        self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
+    ) -> TraceView:
+        """Trace one packet. If it is delivered and expects a reply, trace that too."""
         if source.is_endpoint:
             for service in _traced_services():
                 request, headers = service.complete_request(request, headers, source.mac)
@@ -169,6 +185,7 @@ class TraceService:
         if is_unnamed_unicast or goal.floating or _endpoint_across_router(walk, source, destination_name):
             # The request did not identify the receiver, so take it from the trace.
             receiver = _find_receiver(hosts.names, source, walk, receiver)
+        forth = check_way_in(forth, packet, source, hosts.names.intent, self._loop.host)
         if forth.verdict != "delivered" or receiver is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
             view = TraceView(
@@ -415,9 +432,12 @@ def _trace_paths(
     failed = [(way, walk) for way, walk in reports if way.verdict != "delivered"]
     way, walk = (failed or reports)[0]
     sentence = way.sentence
+    untraced = count_equal_paths(walks) - len(walks)
     if 0 < len(failed) < len(reports):
         sentence += f"; this affects the connections on {len(failed)} of {len(reports)} equal paths"
-    return way.model_copy(update={"paths": paths, "sentence": sentence}), walk
+        if untraced:
+            sentence += f", and possibly on {untraced} more that were not traced"
+    return way.model_copy(update={"paths": paths, "untraced_paths": untraced, "sentence": sentence}), walk
 
 
 def _chosen_links(hosts: Hosts, walk: Walk) -> tuple[str, ...]:

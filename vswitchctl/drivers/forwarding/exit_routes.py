@@ -7,10 +7,11 @@ All functions may raise OSError and ApplyError.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from vswitchctl.drivers.forwarding import sysctls
 from vswitchctl.drivers.forwarding.listeners import Listener, find_listeners
 from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender, WayOut, list_routes
 from vswitchctl.drivers.forwarding.routing_rules import RoutingRule, matching_rules
@@ -142,6 +143,32 @@ def find_obstacle(found: Exit, source: Address, destination: Address) -> str:
             f"{destination}. To open that network, add a route without 'via' to the router"
         )
     return ""
+
+
+def find_inbound_obstacle(found: Exit, source: Address, destination: Address, exit_devices: Set[str]) -> str:
+    """Return why the host does not pass a new connection to a router, or '' if it does.
+
+    The packet is assumed to arrive on the device that leads to its source. `exit_devices` has the devices of
+    all routers of the host.
+    """
+    with RouteLookup() as lookup:
+        if lookup.devices_with(source):
+            return ""
+        devices = lookup.way(source, Sender(destination, found.device)).devices
+        default = find_default_way(lookup, found, source.version)
+    if not devices:
+        return f"it has no route back to {source}"
+    if devices & (default.devices | exit_devices):
+        return ""
+    # The rules restrict only the forwarding that vswitchctl has turned on.
+    switches = devices if source.version == 4 else ["all"]
+    is_routed = any(destination in prefix for prefix in found.public)
+    if is_routed and any(sysctls.is_foreign(source.version, device) for device in switches):
+        return ""
+    return (
+        f"it lets connections in only through the device of its default route, which does not lead to "
+        f"{source}. To let that network in, add a port forward with a 'host_address'"
+    )
 
 
 def describe_misrouting(lookup: RouteLookup, found: Exit, source: Address, destination: Address) -> str:

@@ -240,6 +240,9 @@ class Way(View):
             "the packet is lost, or else the first."
         ),
     )
+    untraced_paths: int = Field(
+        0, description="The number of further paths of equal cost, which only combine the links of `paths`."
+    )
 
 
 class TraceView(View):

@@ -98,17 +98,25 @@ def find_nat_target(
         return None
     if address in router.floating:
         return floating_target(topology, router, address)
+    targets = forward_targets(topology, address, protocol, port)
+    if not targets:
+        return None
+    return choose(targets) if len(targets) > 1 else targets[0]
+
+
+def forward_targets(topology: Topology, address: str, protocol: str, port: int) -> list[Target]:
+    """Return the existing targets of the port forward for an outside address and port."""
+    router = topology.routers.get(outer_owner(topology, address) or "")
+    if router is None:
+        return []
     number = int(IPv4Address(address))
     for forward in router.forwards:
         first, last = forward.ports
         matches = forward.protocol == protocol and first <= port <= last
         if matches and forward_address(router, forward) == number:
             resolved = (target(topology, router, text) for text in forward.to)
-            targets = [nat_target for nat_target in resolved if nat_target is not None]
-            if not targets:
-                return None
-            return choose(targets) if len(targets) > 1 else targets[0]
-    return None
+            return [nat_target for nat_target in resolved if nat_target is not None]
+    return []
 
 
 def forward_address(router: Router, forward: Forward) -> int | None:

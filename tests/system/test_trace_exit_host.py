@@ -1,0 +1,91 @@
+"""A trace follows a connection that an exit host passes to a router."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from tests.support.daemon.stack import Stack
+from tests.support.daemon.traces import traced
+from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ROUTED, ask, serving
+from tests.support.scenarios.used_host import (
+    HOST_IN_OFFICE,
+    OFFICE,
+    OFFICE4,
+    foreign_forwarding,
+    record,
+    used_host,
+)
+from tests.support.waiting import until
+
+TOPOLOGY = f"""
+name: t
+networks: {{web: {{subnets: 10.1.0.0/24, gateway: 10.1.0.1}}}}
+routers:
+  edge:
+    networks: web
+    through_host: true
+    routes: [{{to: 192.168.50.0/24}}]
+    floating: {{{ROUTED}: web1}}
+    forwards:
+      - {{port: 8080, to: "web1:80"}}
+      - {{port: 8081, to: "web1:80", host_address: {HOST_IN_OFFICE}}}
+      - {{port: 8082, to: ["web1:80", "closed:80"]}}
+acls: {{closed: [{{direction: in, action: deny}}]}}
+nodes:
+  br-a: {{kind: bridge}}
+  web1: {{kind: namespace, bridge: br-a, interfaces: {{eth0: {{network: web, ip: 10.1.0.11/24}}}}}}
+  closed:
+    {{kind: namespace, bridge: br-a, interfaces: {{eth0: {{network: web, ip: 10.1.0.12/24, acls: closed}}}}}}
+"""
+
+
+@pytest.fixture(scope="module")
+def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+    file = tmp_path_factory.mktemp("exit") / "t.yaml"
+    file.write_text(TOPOLOGY)
+    with used_host():
+        shared.apply(file)
+        with serving("web1"):
+            until(lambda: ask(PROVIDER, HOST4, 8080, seconds=1), "the forward is open")
+            yield shared
+        shared.cli("destroy", "t", "--yes")
+
+
+def trace_inward(stack: Stack, sender: str, address: str, port: int, **asked: object) -> dict[str, Any]:
+    return traced(stack, "edge-exit", address, protocol="tcp", port=port, packet=f"ip_src={sender}", **asked)
+
+
+@pytest.mark.parametrize(("address", "port"), [(HOST4, 8080), (ROUTED, 80)])
+def test_only_the_device_of_the_default_route_lets_connections_in(
+    applied: Stack, address: str, port: int
+) -> None:
+    assert ask(PROVIDER, address, port, source=FAR4)
+    assert trace_inward(applied, FAR4, address, port)["delivered"]
+    assert not record((OFFICE, address, port))
+    view = trace_inward(applied, OFFICE4, address, port)
+    assert not view["delivered"]
+    assert "the host drops the packet" in view["sentence"]
+
+
+def test_a_forward_with_a_host_address_lets_another_network_in(applied: Stack) -> None:
+    assert ask(OFFICE, HOST_IN_OFFICE, 8081)
+    assert trace_inward(applied, OFFICE4, HOST_IN_OFFICE, 8081)["delivered"]
+
+
+def test_a_trace_names_the_targets_with_another_result(applied: Stack) -> None:
+    views = {port: trace_inward(applied, FAR4, HOST4, 8082, source_port=port) for port in (50000, 50002)}
+    (working,) = (port for port, view in views.items() if view["delivered"])
+    (failing,) = views.keys() - {working}
+    assert views[working]["sentence"].endswith(
+        f"the connection fails with closed:eth0 (source port {failing})"
+    )
+    assert views[failing]["sentence"].endswith(f"the connection works with web1:eth0 (source port {working})")
+
+
+def test_a_floating_ip_is_open_to_other_networks_if_the_host_forwards_anyway(applied: Stack) -> None:
+    with foreign_forwarding():
+        until(lambda: ask(OFFICE, ROUTED, seconds=1), "the host forwards")
+        assert trace_inward(applied, OFFICE4, ROUTED, 80)["delivered"]
