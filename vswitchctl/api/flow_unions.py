@@ -24,9 +24,9 @@ MAX_QUERIES = 32
 
 def split_query(query: FlowQuery, bridges: Sequence[str], ports: Sequence[str]) -> list[FlowQuery]:
     """Return a copy of a query for each combination of a bridge and a port."""
-    queries = []
-    for bridge in dict.fromkeys(bridges or [None]):
-        for port in dict.fromkeys(ports or [None]):
+    queries: list[FlowQuery] = []
+    for bridge in _distinct_names(bridges):
+        for port in _distinct_names(ports):
             if len(queries) == MAX_QUERIES:
                 raise UserError(
                     f"the query has more than {MAX_QUERIES} combinations of a bridge and a port",
@@ -34,6 +34,11 @@ def split_query(query: FlowQuery, bridges: Sequence[str], ports: Sequence[str]) 
                 )
             queries.append(replace(query, bridge=bridge, port=port))
     return queries
+
+
+def _distinct_names(names: Sequence[str]) -> list[str | None]:
+    """Return each name once, or else only None, which turns the filter off."""
+    return list(dict.fromkeys(names)) if names else [None]
 
 
 def flows_of_queries(

@@ -7,7 +7,7 @@ from typing import Any, Final
 from pydantic_core import PydanticUndefined
 
 from vswitchctl.topology.loading.key_paths import declarations_at
-from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.loading.marked_data import Path, has_item
 
 _PROTECTING_KEYS: Final = frozenset(
     (
@@ -32,7 +32,7 @@ def counts_as_missing(data: Any, path: Path) -> bool:
     """Check whether a path in a document leads to an optional key whose empty value can be ignored."""
     value = data
     for step in path:
-        if not isinstance(value, list) and step not in value:
+        if not has_item(value, step):
             return False
         value = value[step]
     if not is_empty(value):
