@@ -1,8 +1,10 @@
-"""A trace follows a connection that an exit host passes to a router."""
+"""Traces and plans follow a connection that an exit host passes to a router."""
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,7 +20,9 @@ from tests.support.scenarios.used_host import (
     record,
     used_host,
 )
+from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
 
 TOPOLOGY = f"""
 name: t
@@ -33,6 +37,7 @@ routers:
       - {{port: 8080, to: "web1:80"}}
       - {{port: 8081, to: "web1:80", host_address: {HOST_IN_OFFICE}}}
       - {{port: 8082, to: ["web1:80", "closed:80"]}}
+      - {{port: 8083, to: "web1:83"}}
 acls: {{closed: [{{direction: in, action: deny}}]}}
 nodes:
   br-a: {{kind: bridge}}
@@ -83,6 +88,21 @@ def test_a_trace_names_the_targets_with_another_result(applied: Stack) -> None:
         f"the connection fails with closed:eth0 (source port {failing})"
     )
     assert views[failing]["sentence"].endswith(f"the connection works with web1:eth0 (source port {working})")
+
+
+def test_a_plan_names_the_client_behind_the_hosts_address(applied: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "t.yaml"
+    file.write_text(TOPOLOGY.replace("port: 8083", "port: 8084"))
+    with (
+        socket_in("web1", socket.AF_INET, socket.SOCK_STREAM) as server,
+        socket_in("closed", socket.AF_INET, socket.SOCK_STREAM) as client,
+    ):
+        server.bind(("", 83))
+        server.listen()
+        client.settimeout(scaled(20))
+        client.connect((HOST4, 8083))
+        output = " ".join(applied.call("plan", str(file)).stdout.split())
+    assert "cuts 1 open connection from closed to web1:83" in output, output
 
 
 def test_a_floating_ip_is_open_to_other_networks_if_the_host_forwards_anyway(applied: Stack) -> None:

@@ -203,7 +203,7 @@ def _describe(
     """Yield an entry for each client, server and service."""
     groups = defaultdict[tuple[str, tuple[str, ...]], list[OpenConnection]](list)
     for connection in connections:
-        ends = tuple(filter(None, (connection.client, connection.server)))
+        ends = tuple(filter(None, (connection.client or connection.hidden_client, connection.server)))
         groups[_route(rewiring, connection), ends].append(connection)
     alphabetical = sorted(groups)  # Groups of the same size keep this order.
     largest_first = sorted(alphabetical, key=lambda key: len(groups[key]), reverse=True)
@@ -222,7 +222,8 @@ def _describe(
 
 def _route(rewiring: Rewiring, connection: OpenConnection) -> str:
     sockets = connection.sockets
-    client = rewiring.label(connection.client) if connection.client else sockets.source
+    end = connection.client or connection.hidden_client
+    client = rewiring.label(end) if end else sockets.source
     server = f"[{sockets.destination}]" if ":" in sockets.destination else sockets.destination
     if connection.server:
         server = rewiring.label(connection.server)
