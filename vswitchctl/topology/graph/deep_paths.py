@@ -6,8 +6,9 @@ tunnel, a physical LAN or a Linux bridge begins a new pass. The part of a path i
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from functools import cached_property
+from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vswitchctl.model.datapath_limits import DEPTH, MAX_DEPTH
@@ -73,19 +74,17 @@ class _Graphs:
     def __init__(self, graph: nx.Graph) -> None:
         self._graph = graph
         self._forest = spanning_forest(graph)
+        self._lowest_cost: int = min((cost for _, _, cost in graph.edges(data="cost")), default=1)
         self._routes: dict[tuple[str, bool], Routes] = {}
 
-    @cached_property
-    def has_long_paths(self) -> bool:
-        """Check cheaply whether a path may exceed `_SAFE_LINKS`. None costs more than two ways to a root."""
-        import networkx as nx
+    def are_close(self, switches: Collection[str], *, flooded: bool) -> bool:
+        """Check cheaply that no path between some switches has more than `_SAFE_LINKS` links.
 
-        cheapest = min((cost for _, _, cost in self._graph.edges(data="cost")), default=1)
-        for component in nx.connected_components(self._forest):
-            distances = self.routes(min(component), flooded=True).distance
-            if 2 * max(distances.values()) > _SAFE_LINKS * cheapest:
-                return True
-        return False
+        No path costs more than a detour through any one of the switches.
+        """
+        distances = self.routes(min(switches), flooded=flooded).distance
+        farthest = max(distances.get(switch, inf) for switch in switches)
+        return 2 * farthest <= _SAFE_LINKS * self._lowest_cost
 
     @cached_property
     def _unicast(self) -> nx.Graph:
@@ -145,15 +144,16 @@ class PathDepths:
             self._edge_bridges.update(link.ends)
 
     def find(
-        self, network: str, sources: Collection[str], destinations: Iterable[str], *, flooded: bool
+        self, network: str, sources: Collection[str], destinations: Collection[str], *, flooded: bool
     ) -> DeepPath | None:
         """Return a run that is too deep on a path of a network from some switches to others."""
-        if len(self._patches) <= _SAFE_LINKS:
+        if self._has_few_patches:
             return None
         graphs = self._graphs_of(network)
-        if not graphs.has_long_paths:
+        switches = {name for name in (*sources, *destinations) if name in graphs}
+        if not switches or graphs.are_close(switches, flooded=flooded):
             return None
-        for destination in sorted(name for name in destinations if name in graphs):
+        for destination in sorted(switches.intersection(destinations)):
             key = graphs, destination, flooded
             if key not in self._runs:
                 self._runs[key] = dict(self._deep_runs(graphs, graphs.routes(destination, flooded=flooded)))
@@ -161,6 +161,17 @@ class PathDepths:
             if runs:
                 return DeepPath(network, max(runs), flooded)
         return None
+
+    @cached_property
+    def _has_few_patches(self) -> bool:
+        """Check whether even a run over all patch links would be short enough."""
+        if len(self._patches) <= _SAFE_LINKS:
+            return True
+        import networkx as nx
+
+        switches = nx.Graph([(a, b) for a, b, _ in self._links.trunks])
+        has_choices = any(self._links.lans.values()) or self._links.parallel or not nx.is_forest(switches)
+        return not has_choices and len(self._patches) + 2 * _EDGE_LEVELS < MAX_DEPTH
 
     def _graphs_of(self, network: str) -> _Graphs:
         shape = network_shape(self._links, network)
