@@ -122,3 +122,12 @@ def test_a_system_inside_one_router_is_not_behind_the_uplink_of_another(address)
     assert status(edited(("    nat: 198.51.100.10\n", ""), text=text), address, far1) == "undecided"
     assert status(text, far1, "172.16.0.5") == "holds"
     assert status(text, SHOP, address) == "holds"
+
+
+def test_a_further_network_of_the_host_is_open_only_to_the_router_that_lists_it():
+    other = "  other: {networks: [far], through_host: true}\nnodes:"
+    far = "  far: {subnets: 10.9.0.0/24, gateway: 10.9.0.1}\nrouters:"
+    far1 = with_node("far1", "far", "10.9.0.11/24")
+    text = edited(("nodes:", other), ("routers:", far), far1, text=THROUGH_HOST)
+    assert status(text, SHOP, "10.20.0.5") == "holds"
+    assert status(text, '{interface: "far1:eth0"}', "10.20.0.5") == "undecided"

@@ -244,7 +244,9 @@ def _list_courses(
     """Yield the courses for the packets of a box: the certain ones, or with `relayed` the relayed ones."""
     translatable = box._replace(services=box.services & EVERYDAY)
     for sender, receiver in product(senders.parties, receivers.parties):
-        for way in site.ways.between(sender.terminal, receiver.terminal):
+        # An exit host sends a packet for the outside on by itself, and not through another router's exit.
+        find_ways = site.ways.inside if receiver.port.is_uplink else site.ways.between
+        for way in find_ways(sender.terminal, receiver.terminal):
             is_wanted = way.is_relayed if relayed else way.is_certain
             if is_wanted:
                 uses_nat = bool(way.seen or way.targets)
