@@ -100,7 +100,9 @@ def test_an_exit_host_may_drop_a_public_sender_in_a_further_network():
 
 def test_a_forward_on_a_public_host_address_is_open_to_the_further_networks():
     forward = "forwards: [{port: 443, to: shop, host_address: 203.0.113.9}]"
-    assert status(edited(("forwards: []", forward), text=THROUGH_HOST), "10.20.0.0/24") == "holds"
+    text = edited(("forwards: []", forward), text=THROUGH_HOST)
+    assert status(text, "10.20.0.0/24") == "holds"
+    assert status(text, "10.21.0.0/24") == "undecided"
 
 
 def test_only_a_destination_behind_the_exit_host_is_in_doubt():

@@ -133,10 +133,12 @@ def _doubtful_sources(
         return
     yield guarded_addresses(topology), _GUARDED_SOURCE
     host_address = _host_addresses(topology).get(entrance)
-    if host_address is None:  # Only a forward with a `host_address` is open on every device.
+    if host_address is None:
         yield _unknown_private(topology) | _without_default(found.opened), _SOURCE_ON_OTHER_DEVICE
     elif host_address - PUBLIC:
         yield EVERY_ADDRESS, _PRIVATE_FORWARD
+    else:  # Such a forward is also open on the devices of the routes without `via`.
+        yield _unknown_private(topology) - subnets(found.opened), _SOURCE_ON_OTHER_DEVICE
 
 
 @derived(*GRAPH)
