@@ -26,7 +26,7 @@ from vswitchctl.planning.feature_hooks import HostChange, PlanHooks
 from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import next_hop_network, router_of
 from vswitchctl.topology.similar_names import list_some
 
 MAX_LISTED: Final = 2_000
@@ -41,7 +41,7 @@ class _Risks:
         self.tightened = _find_tightened(self.rewiring)
         # These interfaces lose their conntrack entries in the change.
         self.forgetful = set[str]()
-        self.changes_nat = False
+        self.changed_nat_routers = set[str]()
         self.abandoned = find_abandoned_networks(self.rewiring)
         self.taken = TakenAddresses(self.rewiring)
         if after is None or self.rewiring.is_unchanged:
@@ -50,9 +50,9 @@ class _Risks:
             successor = self.rewiring.successor(end) or ""
             if successor in after.zones and not keeps_zone(before, after, end, successor):
                 self.forgetful.add(end)
-        self.changes_nat = any(
-            _changes_nat(self.rewiring, before, after, name) for name in before.topology.routers
-        )
+        for name in before.topology.routers:
+            if _changes_nat(self.rewiring, before, after, name):
+                self.changed_nat_routers.add(name)
 
     def __bool__(self) -> bool:
         return bool(self.tightened or self.concern_peers)
@@ -60,8 +60,8 @@ class _Risks:
     @property
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
-        changes_paths = self.rewiring.disturbed or self.abandoned or self.taken
-        return bool(self.forgetful or self.changes_nat or changes_paths)
+        changes_paths = self.rewiring.disturbed or self.rewiring.rerouted or self.abandoned or self.taken
+        return bool(self.forgetful or self.changed_nat_routers or changes_paths)
 
 
 def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str) -> bool:
@@ -132,7 +132,24 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
             entity=Section.NETWORKS.id(network),
             message=f"may cut connections of undeclared machines in the removed network '{network}'",
         )
+    for network in _networks_with_next_hops_at_risk(risks):
+        yield InterruptionView(
+            kind=InterruptionKind.UNKNOWN,
+            entity=Section.NETWORKS.id(network),
+            message=f"may cut connections of undeclared machines behind a next hop in network '{network}'",
+        )
     yield from _open_connections_at_risk(change, risks)
+
+
+def _networks_with_next_hops_at_risk(risks: _Risks) -> Iterator[str]:
+    """Yield the inside networks with a next hop whose router changes its paths or its NAT."""
+    old = risks.rewiring.old
+    for name, router in old.routers.items():
+        with_next_hops = {next_hop_network(old, router, route) for route in router.routes}
+        for network in router.networks:
+            is_changed = name in risks.changed_nat_routers or network in risks.rewiring.rerouted
+            if is_changed and network in with_next_hops and network not in risks.abandoned:
+                yield network
 
 
 def _open_connections_at_risk(change: HostChange, risks: _Risks) -> Iterator[InterruptionView]:
