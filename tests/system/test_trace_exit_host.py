@@ -109,3 +109,14 @@ def test_a_floating_ip_is_open_to_other_networks_if_the_host_forwards_anyway(app
     with foreign_forwarding():
         until(lambda: ask(OFFICE, ROUTED, seconds=1), "the host forwards")
         assert trace_inward(applied, OFFICE4, ROUTED, 80)["delivered"]
+
+
+def test_a_host_address_stays_closed_to_a_device_that_does_not_forward(
+    applied: Stack, tmp_path: Path
+) -> None:
+    file = tmp_path / "t.yaml"
+    file.write_text(TOPOLOGY.replace(HOST_IN_OFFICE, HOST4).replace("routes: [{to: 192.168.50.0/24}]", ""))
+    applied.apply(file)
+    until(lambda: ask(PROVIDER, HOST4, 8081, seconds=1), "the forward has moved")
+    assert not record((OFFICE, HOST4, 8081))
+    assert "forwards nothing from eth1" in trace_inward(applied, OFFICE4, HOST4, 8081)["sentence"]

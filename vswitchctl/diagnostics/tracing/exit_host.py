@@ -49,18 +49,18 @@ def check_way_in(forth: Way, packet: Packet, source: Sender, intent: Intent, hos
         return forth
     sender = ip_address(connection.source)
     protocol = PROTOCOL_NAMES.get(int(connection.protocol), "")
-    # A forward with a `host_address` is open on every device of the host.
+    destination = ip_address(connection.destination)
+    port = int(connection.destination_port)
     named_ports = (ports for (other, ports), _ in exit_.port_addresses if other == protocol)
-    is_to_router = connection.destination == str(exit_.transits[0].router)
-    if is_to_router and any(int(connection.destination_port) in port_range(ports) for ports in named_ports):
-        return forth
+    is_named = destination == exit_.transits[0].router and any(
+        port in port_range(text) for text in named_ports
+    )
     if exit_ in exits_on(source.stored, host):
         exit_devices = {other.device for _, other in _list_exits(intent, host)}
-        reason = find_inbound_obstacle(exit_, sender, ip_address(connection.destination), exit_devices)
-        return (
-            _not_let_in(forth, "dropped", f"the host drops the packet, because {reason}") if reason else forth
-        )
-    if any(sender in prefix for prefix in exit_.opened):
+        reason = find_inbound_obstacle(exit_, sender, destination, exit_devices, is_named=is_named)
+        if reason:
+            return _not_let_in(forth, "dropped", f"the host drops the packet, because {reason}")
+    elif not is_named and any(sender in prefix for prefix in exit_.opened):
         sentence = (
             f"the exit host drops the packet unless its default route leads to {sender}. To find out, "
             f"trace the packet on host {exit_.host or source.stored.home}"
@@ -83,11 +83,12 @@ def follow_through_host(
     intent: Intent,
     host: str,
     trace_inward: TraceInward,
+    trace_back: Callable[[str], Way],
 ) -> TraceView:
     """Add what the host does with a packet that has left a router. `arrived` has its headers at each end.
 
     An exit connects a router to its host. The packet reaches the host through the exit `way_out`, and may
-    return to a router through the exit `way_in`.
+    return to a router through the exit `way_in`. `trace_back` traces the reply from an uplink to the source.
     """
     way_out = next((exit_ for exit_ in find_exits(source.topology) if exit_.uplink in arrived), None)
     if not view.delivered:
@@ -112,7 +113,9 @@ def follow_through_host(
         is_masqueraded = is_forwarded or not _is_public(way_out, ip_address(sender))
         inward_sender = str(transit.host) if is_masqueraded else sender
         inward_destination = str(transit.router) if is_forwarded else connection.destination
-        return _joined(view, trace_inward(way_in.uplink, inward_sender, inward_destination), way_in.router)
+        joined = _joined(view, trace_inward(way_in.uplink, inward_sender, inward_destination), way_in.router)
+        has_reply = joined.delivered and joined.back is not None
+        return _with_last_leg(joined, trace_back(way_out.uplink)) if has_reply else joined
     reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
@@ -180,8 +183,20 @@ def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:
     return view.model_copy(update={"sentence": sentence, "delivered": False, "forth": forth})
 
 
+def _with_last_leg(view: TraceView, reply: Way) -> TraceView:
+    """Correct a trace whose reply has reached the host, if it does not get from there to the source."""
+    if reply.verdict == "delivered":
+        return view
+    fate = "its fate is unknown" if reply.verdict == "unknown" else "it does not come back"
+    sentence = (
+        f"the packet from {view.source} reaches {view.to}, and the reply gets as far as the host, but from "
+        f"there {fate}: {reply.sentence}"
+    )
+    return view.model_copy(update={"sentence": sentence, "delivered": False, "back": reply})
+
+
 def _joined(outward: TraceView, inward: TraceView, router: str) -> TraceView:
-    """Return one trace for the way to the host and the way back. The reply is traced as far as the host."""
+    """Return one trace for the way to the host and the way back, with the reply as far as the host."""
     first = outward.forth
     second = inward.forth
     # Stages and decisions refer to hops by index, so the indexes in the second trace must be shifted.

@@ -196,8 +196,9 @@ class TraceService:
                 forth=forth,
             )
             inward = partial(self._trace_inward, hosts, source, request, headers)
+            back = partial(_trace_reply_from_host, hosts, packet, source, walk)
             view = follow_through_host(
-                view, walk.arrived, source, hosts.names.intent, self._loop.host, inward
+                view, walk.arrived, source, hosts.names.intent, self._loop.host, inward, back
             )
             return add_firewall_warning(view, source, receiver, self._loop.host)
         reply = _trace_reply(hosts, packet, source, receiver, walk)
@@ -346,13 +347,24 @@ def _is_for_nat(source: Sender, packet: Packet) -> bool:
     return router is not None and topology.routers[router].outside == source.network
 
 
+def _trace_reply_from_host(hosts: Hosts, packet: Packet, source: Sender, walk: Walk, uplink: str) -> Way:
+    """Trace the reply that an exit host returns through the uplink by which the request has left."""
+    name = f"{source.topology.name}/{uplink}"
+    hosts.load_host_of(name)
+    return _trace_reply(hosts, packet, source, find_entry(hosts.names, name), walk)
+
+
 def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
     if walk.translations:
         packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
-    connection = packet.connection
-    client_address = "" if connection is None else connection.source
-    answer = packet.build_reply(to, reply_destination_mac(to, client_address, source, packet))
+    client_address, _ = packet.addresses
     goal = _build_goal(to, source)
+    if to.is_endpoint:
+        next_hop = reply_destination_mac(to, client_address, source, packet)
+    else:  # The reply comes from an exit host, which sends it to the router.
+        next_hop = to.topology.gateway_mac(to.network)
+        goal = goal._replace(apart="")
+    answer = packet.build_reply(to, next_hop)
     if isinstance(source.topology.nodes.get(source.end), Uplink):
         # The sender is on the LAN, so the reply reaches it through the uplink of any host.
         lans = hosts.names.lans.get(source.topology.name)

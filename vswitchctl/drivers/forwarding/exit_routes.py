@@ -145,11 +145,13 @@ def find_obstacle(found: Exit, source: Address, destination: Address) -> str:
     return ""
 
 
-def find_inbound_obstacle(found: Exit, source: Address, destination: Address, exit_devices: Set[str]) -> str:
+def find_inbound_obstacle(
+    found: Exit, source: Address, destination: Address, exit_devices: Set[str], *, is_named: bool
+) -> str:
     """Return why the host does not pass a new connection to a router, or '' if it does.
 
     The packet is assumed to arrive on the device that leads to its source. `exit_devices` has the devices of
-    all routers of the host.
+    all routers of the host, and `is_named` is true for a port forward with a `host_address`.
     """
     with RouteLookup() as lookup:
         if lookup.devices_with(source):
@@ -160,6 +162,20 @@ def find_inbound_obstacle(found: Exit, source: Address, destination: Address, ex
         return f"it has no route back to {source}"
     if devices & (default.devices | exit_devices):
         return ""
+    return _describe_other_device(found, source, destination, devices, is_named=is_named)
+
+
+def _describe_other_device(
+    found: Exit, source: Address, destination: Address, devices: Set[str], *, is_named: bool
+) -> str:
+    """Return why a connection cannot enter through devices without the default route, or '' if it can."""
+    if is_named:
+        if any(sysctls.read(4, device) for device in devices):
+            return ""
+        return (
+            f"it forwards nothing from {min(devices)}, which leads to {source}. To let that network in, "
+            "add a route without 'via' to the router"
+        )
     # The rules restrict only the forwarding that vswitchctl has turned on.
     switches = devices if source.version == 4 else ["all"]
     is_routed = any(destination in prefix for prefix in found.public)
