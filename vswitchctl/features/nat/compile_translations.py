@@ -17,7 +17,7 @@ from vswitchctl.compiler.inputs import ZONES
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.features.acl.compile_rules import PROTOCOLS
-from vswitchctl.features.routing.compile_routers import declared_macs
+from vswitchctl.features.routing.compile_routers import declared_macs, declared_macs_in
 from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
@@ -70,10 +70,11 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
     """
     names = group_routers_by_outside_network(topology).get(network, ())
     ends = _endpoints_by_address(topology, network) if names else {}
+    shared_macs = declared_macs_in(topology, network)
     for name in names:
         router = topology.routers[name]
         owner = Owner(topology.name, Section.ROUTERS.id(name))
-        macs = declared_macs(router)
+        macs = shared_macs | declared_macs(router)
         for via in dict.fromkeys(route.via for route in routes_to_outside(topology, router, 4)):
             mac = mac_number(topology.nat_hop_mac(name, via))
             if via in ends:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
@@ -121,7 +121,7 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
                 routes.append((name, route))
     if not routes:
         return
-    macs = _merge_declared_macs(routers.values())
+    macs = declared_macs_in(topology, network)
     hops_with_mac = {ip_address(via) for via in macs}
     # An allowed address is a virtual IP of endpoints, unless a route declares a MAC address for it.
     virtual_ips = _allowed_host_addresses(topology, network) - hops_with_mac
@@ -144,10 +144,12 @@ def declared_macs(router: Router) -> dict[str, str]:
     return {route.via: route.mac for route in router.routes if route.mac is not None}
 
 
-def _merge_declared_macs(routers: Iterable[Router]) -> dict[str, str]:
+def declared_macs_in(topology: Topology, network: str) -> dict[str, str]:
+    """Return the declared MAC addresses of all routers of a network, because they share its next hops."""
     macs: dict[str, str] = {}
-    for router in routers:
-        macs |= declared_macs(router)
+    for router in topology.routers.values():
+        if network in networks_of(router):
+            macs |= declared_macs(router)
     return macs
 
 
@@ -234,8 +236,7 @@ def _find_ipv6_hop_mac(topology: Topology, router: Router, via: str) -> str:
     for end, interface in topology.endpoints().items():
         if interface.network == router.outside and via in map(strip_prefix_length, interface.ip):
             return topology.endpoint_mac(end)
-    sharing = (other for other in topology.routers.values() if other.outside == router.outside)
-    macs = _merge_declared_macs(sharing)
+    macs = declared_macs_in(topology, router.outside or "")
     return macs.get(via) or topology.next_hop_mac(router.outside or "", via)
 
 
