@@ -6,9 +6,11 @@ import json
 
 import pytest
 
-from tests.support.differential.generator import Document
+from tests.support.differential.addresses import CLIENTS, NEXT_HOP_MAC, PORTS
+from tests.support.differential.draft import Document
+from tests.support.differential.layout import Place
 from tests.support.differential.outside import outside
-from tests.support.differential.packets import Packet, Place, Prober
+from tests.support.differential.packets import Packet, probe
 from vswitchctl.diagnostics.tracing.packet import OUTSIDE_MAC
 
 FLOATING = "198.51.102.9"
@@ -74,8 +76,9 @@ def connect(stack, tmp_path):
         file.write_text(json.dumps(document))
         stack.apply(file)
         packets = {Packet(Place("a", "10.1.0.11"), address, port) for port in expected}
-        fates = Prober("tcp").find_fates(document, lambda found: packets <= found.keys())
-        assert {one for one in fates if one.source.namespace == "a" and one.destination == address} == packets
+        tried = [Packet(Place("a", "10.1.0.11"), address, port) for port in PORTS]
+        probed = probe(document, "tcp", tried, lambda found: {one.source for one in packets - found.keys()})
+        assert probed.fates.keys() == packets
 
     with outside():
         yield apply
@@ -144,6 +147,12 @@ def test_a_longer_route_diverts_the_packets_for_a_floating_ip(stack, connect) ->
     assert not view["differences"]
     assert isolation(view) == "holds"
     assert "gw:eth0" in stack.json("trace", "a", address, "--tcp", "23", code=2)["sentence"]
+
+
+def test_a_next_hop_is_reached_if_only_another_router_declares_its_mac_address(connect) -> None:
+    blue = on_wan(0, 12)
+    blue["routes"][0]["mac"] = NEXT_HOP_MAC
+    connect(two_tenants(on_wan(0, 11), blue, DENY_SSH), CLIENTS[0], set(PORTS))
 
 
 def test_a_forward_is_verified_if_only_a_part_of_its_range_is_open(stack, connect) -> None:

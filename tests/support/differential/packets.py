@@ -1,177 +1,250 @@
-"""Open real connections between all endpoints and the outside, and record who answers each of them."""
+"""Send real packets between all endpoints and the outside, and record where each arrives and who answers."""
 
 from __future__ import annotations
 
-import selectors
 import socket
 import struct
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
-from itertools import product
-from pathlib import Path
+from itertools import count, product
 from typing import NamedTuple
 
-from tests.support.differential.generator import HOST_ADDRESS, PORTS, Document
-from tests.support.differential.outside import ADDRESSES, OUTSIDE
-from tests.support.isolation.world import Namespace
+from tests.support.differential.addresses import PORTS
+from tests.support.differential.draft import Document
+from tests.support.differential.layout import Place, is_ipv6, list_entrances, list_nat_addresses, list_places
+from tests.support.differential.sockets import Sockets
+from tests.support.traffic.packets import checksum
 from vswitchctl.runtime.time_scale import scaled
 
-_SOURCE_PORTS = range(32768, 61000)
-_QUIET_SECONDS = 0.08
+QUIET_SECONDS = 0.08
 _QUIET_ROUNDS = 2
-_MAX_ROUNDS = 40
+_MAX_ROUNDS = 12
 
+_SOURCE_PORTS = range(40000, 61000)
+"""The lower ephemeral ports are left to the other modules."""
 
-class Place(NamedTuple):
-    """An address of a namespace."""
+_BALANCED_ATTEMPTS = 7
+"""In at least three rounds, so many attempts miss one of two targets only once in a million times."""
 
-    namespace: str
-    address: str
+_ECHO_REQUESTS = {False: 8, True: 128}
+_ECHO_REPLIES = (0, 129)
+
+_attempts = Counter[Place]()
+_identifiers = count(1)
 
 
 class Packet(NamedTuple):
+    """The port of a ping is 0."""
+
     source: Place
     destination: str
     port: int
 
 
 class Fate(NamedTuple):
-    """Who answers a packet. `seen` is the source address, which only the outside reports."""
+    """Who receives a packet. `seen` is the source address, which only the outside reports."""
 
     receiver: Place
     port: int
     seen: str
 
 
-Fates = dict[Packet, Fate]
-"""A packet that gets no answer has no entry."""
+Fates = dict[Packet, set[Fate]]
+"""A packet to a port forward can have several fates, and a lost packet has no entry."""
 
 
-def is_ipv6(address: str) -> bool:
-    return ":" in address
+class Probed(NamedTuple):
+    """`fates` has the answered packets. `arrivals` adds the datagrams and pings whose answer was lost."""
+
+    fates: Fates
+    arrivals: Fates
 
 
-def list_places(document: Document) -> list[Place]:
-    places = [Place(OUTSIDE, address) for address in ADDRESSES]
-    for name, node in document["nodes"].items():
-        if node["kind"] == "namespace":
-            places += (Place(name, text.partition("/")[0]) for text in node["interfaces"]["eth0"]["ip"])
-    return places
+def list_ports(protocol: str) -> Sequence[int]:
+    return (0,) if protocol == "icmp" else PORTS
 
 
-def list_packets(document: Document) -> Iterator[Packet]:
+def list_packets(document: Document, protocol: str, former: Document | None = None) -> Iterator[Packet]:
+    """Yield the packets that concern the topology, including those to the NAT addresses that it had."""
     places = list_places(document)
-    owners = {place.address: place.namespace for place in places}
-    owners[HOST_ADDRESS] = ""
-    for router in document["routers"].values():
-        owners |= dict.fromkeys(router["floating"], "")
-        if "nat" in router:
-            owners[router["nat"]] = ""
-    for source, destination, port in product(places, owners, PORTS):
-        if is_ipv6(source.address) == is_ipv6(destination) and owners[destination] != source.namespace:
-            yield Packet(source, destination, port)
+    owners = defaultdict[str, list[Place]](list)
+    for place in places:
+        owners[place.address].append(place)
+    nat_addresses = [*list_nat_addresses(document), *list_nat_addresses(former or document)]
+    for source, destination in product(places, dict.fromkeys((*owners, *nat_addresses))):
+        is_own = any(owner.namespace == source.namespace for owner in owners[destination])
+        stays_outside = source.is_outside and any(owner.is_outside for owner in owners[destination])
+        if is_ipv6(source.address) == is_ipv6(destination) and not is_own and not stays_outside:
+            yield from (Packet(source, destination, port) for port in list_ports(protocol))
 
 
-class Prober:
-    """Finds the fates of packets. Each attempt has a new source port, so it finds no old connection."""
+def find_balanced(document: Document, packets: Iterable[Packet]) -> set[Packet]:
+    """Return the packets whose source port selects one of several targets."""
+    balanced = set()
+    entrances = [one for one in list_entrances(document) if len(one.forward.get("to", ())) > 1]
+    for entrance, packet in product(entrances, packets):
+        if packet.destination == entrance.address and entrance.has_port(packet.port):
+            balanced.add(packet)
+    return balanced
 
-    def __init__(self, protocol: str) -> None:
-        self._kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-        self._attempts = Counter[Place]()
 
-    def find_fates(self, document: Document, is_complete: Callable[[Fates], bool]) -> Fates:
-        """Repeat the unanswered packets until no more answers come, and `is_complete` misses none.
+def take_source_port(place: Place) -> int:
+    """Return a port for which no old connection exists."""
+    _attempts[place] += 1
+    return _SOURCE_PORTS[_attempts[place] % len(_SOURCE_PORTS)]
 
-        The first packets are lost while a router resolves its next hop, and a busy machine answers late.
-        """
-        fates: Fates = {}
-        packets = list(list_packets(document))
-        quiet_rounds = 0
-        for _ in range(_MAX_ROUNDS):
-            found = self._try(list_places(document), [packet for packet in packets if packet not in fates])
-            fates |= found
-            quiet_rounds = 0 if found else quiet_rounds + 1
-            if quiet_rounds >= _QUIET_ROUNDS and is_complete(fates):
+
+def probe(
+    document: Document,
+    protocol: str,
+    packets: Iterable[Packet],
+    list_waiting: Callable[[Fates], Collection[Place]],
+) -> Probed:
+    """Repeat the unanswered packets until no more answers come, and then only for the waiting senders.
+
+    The first packets are lost while a router resolves its next hop, and a busy machine answers late.
+    """
+    probed = Probed({}, {})
+    packets = list(packets)
+    balanced = find_balanced(document, packets)
+    quiet_rounds = 0
+    for _ in range(_MAX_ROUNDS):
+        pending = [packet for packet in packets if packet not in probed.fates and packet not in balanced]
+        for packet in balanced:
+            if len(probed.fates.get(packet, ())) < 2:
+                pending += [packet] * _BALANCED_ATTEMPTS
+        known = _count_fates(probed)
+        with Sockets() as sockets:
+            _Round(sockets, protocol, probed).send(list_places(document), pending, take_source_port)
+        quiet_rounds = 0 if _count_fates(probed) > known else quiet_rounds + 1
+        if quiet_rounds >= _QUIET_ROUNDS:
+            waiting = list_waiting(probed.fates)
+            packets = [packet for packet in packets if packet.source in waiting]
+            balanced.intersection_update(packets)
+            if not packets:
                 break
-        return fates
+    return probed
 
-    def _try(self, places: Sequence[Place], packets: Collection[Packet]) -> Fates:
-        fates: Fates = {}
-        with ExitStack() as sockets:
-            selector = sockets.enter_context(selectors.DefaultSelector())
-            for place in places:
-                for port, server in zip(PORTS, self._open(place, PORTS, sockets), strict=True):
-                    if self._kind == socket.SOCK_STREAM:
-                        server.listen(200)
-                    answer = partial(self._answer, server, place, port, sockets)
-                    selector.register(server, selectors.EVENT_READ, answer)
-            for place in places:
-                own = [packet for packet in packets if packet.source == place]
-                clients = self._open(place, [self._take_port(place) for _ in own], sockets)
+
+def send_once(document: Document, protocol: str, packet: Packet, source_port: int) -> Probed:
+    probed = Probed({}, {})
+    with Sockets() as sockets:
+        _Round(sockets, protocol, probed).send(list_places(document), [packet], lambda _: source_port)
+    return probed
+
+
+def _count_fates(probed: Probed) -> int:
+    return sum(map(len, (*probed.fates.values(), *probed.arrivals.values())))
+
+
+def build_ping(place: Place, identifier: int, payload: bytes) -> bytes:
+    """Build an echo request (RFC 792). For IPv6, the kernel replaces the checksum."""
+    kind = _ECHO_REQUESTS[is_ipv6(place.address)]
+    rest = struct.pack("!HH", identifier, 1) + payload
+    return struct.pack("!BBH", kind, 0, checksum(bytes([kind, 0, 0, 0]) + rest)) + rest
+
+
+class _Round:
+    """Sends some packets once. A datagram or a ping carries a token, by which its receiver recognizes it."""
+
+    def __init__(self, sockets: Sockets, protocol: str, probed: Probed) -> None:
+        self._sockets = sockets
+        self._protocol = protocol
+        self._probed = probed
+        self._sent: dict[bytes, Packet] = {}
+        self._arrived: dict[bytes, Fate] = {}
+        self._answered = set[bytes]()
+
+    def send(self, places: list[Place], packets: list[Packet], choose_port: Callable[[Place], int]) -> None:
+        servers = {place: self._serve(place) for place in places}
+        for place in places:
+            own = [packet for packet in packets if packet.source == place]
+            if self._protocol == "icmp":
+                self._ping(servers[place][0], own)
+            else:
+                clients = self._sockets.open(place, self._protocol, [choose_port(place) for _ in own])
                 for packet, client in zip(own, clients, strict=True):
-                    if self._send(client, packet):
-                        read = partial(_read_answer, selector, client, packet, fates)
-                        selector.register(client, selectors.EVENT_READ, read)
-                _handle_events(selector, 0)
-            _handle_events(selector, scaled(_QUIET_SECONDS))
-        return fates
+                    self._connect(client, packet)
+            self._sockets.handle_events(0)
+        self._sockets.handle_events(scaled(QUIET_SECONDS))
+        for token, fate in self._arrived.items():
+            if token in self._sent:
+                _record(self._probed.arrivals, self._sent[token], fate)
+            if token in self._sent and token in self._answered:
+                _record(self._probed.fates, self._sent[token], fate)
 
-    def _take_port(self, place: Place) -> int:
-        self._attempts[place] += 1
-        return _SOURCE_PORTS[self._attempts[place] % len(_SOURCE_PORTS)]
+    def _serve(self, place: Place) -> list[socket.socket]:
+        ports = list_ports(self._protocol)
+        read = {"tcp": self._accept, "udp": self._echo, "icmp": self._read_icmp}[self._protocol]
+        servers = self._sockets.open(place, self._protocol, ports)
+        for port, server in zip(ports, servers, strict=True):
+            if self._protocol == "tcp":
+                server.listen(400)
+            self._sockets.watch(server, partial(read, server, place, port))
+        return servers
 
-    def _open(self, place: Place, ports: Iterable[int], sockets: ExitStack) -> list[socket.socket]:
-        family = socket.AF_INET6 if is_ipv6(place.address) else socket.AF_INET
+    def _make_token(self, packet: Packet) -> tuple[int, bytes]:
+        number = next(_identifiers)
+        token = number.to_bytes(8)
+        self._sent[token] = packet
+        return number, token
 
-        def open_one(port: int) -> socket.socket:
-            opened = sockets.enter_context(socket.socket(family, self._kind | socket.SOCK_NONBLOCK))
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            opened.setsockopt(socket.SOL_IP, _IP_FREEBIND, 1)
-            opened.bind((place.address, port))
-            return opened
+    def _ping(self, client: socket.socket, packets: list[Packet]) -> None:
+        for packet in packets:
+            number, token = self._make_token(packet)
+            with suppress(OSError):  # The sender may have no route.
+                client.sendto(build_ping(packet.source, number % 0x10000, token), (packet.destination, 0))
 
-        return Namespace(Path("/run/netns", place.namespace)).call(lambda: list(map(open_one, ports)))
-
-    def _send(self, client: socket.socket, packet: Packet) -> bool:
-        """Send the first packet, or return False if the sender has no route for it."""
+    def _connect(self, client: socket.socket, packet: Packet) -> None:
+        _, token = self._make_token(packet)
         try:
             client.connect((packet.destination, packet.port))
-            client.send(b"?")
+            if self._protocol == "udp":
+                client.send(token)
         except BlockingIOError:
-            return True
-        except OSError:
-            return False
-        return True
+            pass
+        except OSError:  # The sender has no route.
+            return
+        self._sockets.watch(client, partial(self._read_answer, client, token))
 
-    def _answer(self, server: socket.socket, place: Place, port: int, sockets: ExitStack) -> None:
-        prefix = f"{place.namespace} {place.address} {port}"
+    def _accept(self, server: socket.socket, place: Place, port: int) -> None:
+        with suppress(OSError):  # The client may have reset the connection.
+            connection, client = server.accept()
+            self._sockets.enter_context(connection)
+            connection.send(f"{place.namespace} {place.address} {port} {client[0]}".encode())
+
+    def _echo(self, server: socket.socket, place: Place, port: int) -> None:
         with suppress(OSError):  # The server may have no route back.
-            if self._kind == socket.SOCK_STREAM:
-                connection, client = server.accept()
-                sockets.enter_context(connection).send(f"{prefix} {client[0]}".encode())
-            else:
-                _, client = server.recvfrom(1)
-                server.sendto(f"{prefix} {client[0]}".encode(), client)
+            token, client = server.recvfrom(200)
+            self._arrived[token] = Fate(place, port, client[0])
+            server.sendto(token, client)
+
+    def _read_icmp(self, server: socket.socket, place: Place, port: int) -> None:
+        """Note a request, which the kernel answers, or a reply. Only IPv4 shows its header of 20 bytes."""
+        data, sender = server.recvfrom(200)
+        message = data if is_ipv6(place.address) else data[20:]
+        token = message[8:]
+        if message[0] in _ECHO_REQUESTS.values():
+            self._arrived[token] = Fate(place, port, sender[0])
+        elif message[0] in _ECHO_REPLIES and token in self._sent and self._sent[token].source == place:
+            self._answered.add(token)
+
+    def _read_answer(self, client: socket.socket, token: bytes) -> None:
+        self._sockets.ignore(client)
+        with suppress(OSError):  # The connection was refused, or the destination is unreachable.
+            answer = client.recv(200)
+            if self._protocol == "tcp":
+                namespace, address, port, seen = answer.decode().split()
+                self._arrived[token] = Fate(Place(namespace, address), int(port), seen)
+            self._answered.add(token)
 
 
-_IP_FREEBIND = 15
-"""With this option of linux/in.h, a socket can bind to an IPv6 address that is still tentative."""
-
-
-def _handle_events(selector: selectors.BaseSelector, quiet_seconds: float) -> None:
-    while events := selector.select(quiet_seconds):
-        for key, _ in events:
-            key.data()
-
-
-def _read_answer(
-    selector: selectors.BaseSelector, client: socket.socket, packet: Packet, fates: Fates
-) -> None:
-    selector.unregister(client)
-    with suppress(OSError):  # The connection was refused, or the destination is unreachable.
-        namespace, address, port, seen = client.recv(200).decode().split()
-        if namespace != packet.source.namespace:
-            fates[packet] = Fate(Place(namespace, address), int(port), seen if namespace == OUTSIDE else "")
+def _record(fates: Fates, packet: Packet, fate: Fate) -> None:
+    """Record a fate, unless the packet returns to its sender or merely leads from outside to outside."""
+    receiver = fate.receiver
+    if receiver.namespace != packet.source.namespace and not (
+        receiver.is_outside and packet.source.is_outside
+    ):
+        fates.setdefault(packet, set()).add(fate if receiver.is_outside else fate._replace(seen=""))

@@ -10,9 +10,20 @@ from random import Random
 from typing import Any
 
 from tests.support.daemon.stack import Stack
-from tests.support.differential.generator import PORTS, Document, load
-from tests.support.differential.outside import OUTSIDE
-from tests.support.differential.packets import Fates, is_ipv6, list_places
+from tests.support.differential.draft import Document, list_interfaces
+from tests.support.differential.generator import load
+from tests.support.differential.layout import (
+    INTERNET,
+    OUTSIDE,
+    Place,
+    find_router,
+    is_controlled,
+    is_ipv6,
+    is_primary,
+    list_places,
+)
+from tests.support.differential.packets import Fates, Probed, list_ports
+from tests.support.differential.stray_packets import Stray
 from tests.support.differential.tally import Tally
 from tests.support.traffic.frames import socket_in
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
@@ -28,21 +39,43 @@ def _verify(stack: Stack, source: str) -> Any:
 
 
 def judge_verify(
-    stack: Stack, document: Document, protocol: str, fates: Fates, random: Random, tally: Tally
+    stack: Stack,
+    document: Document,
+    protocol: str,
+    probed: Probed,
+    strays: set[Stray],
+    random: Random,
+    tally: Tally,
 ) -> None:
-    nodes = document["nodes"]
-    view = _verify(stack, random.choice([name for name in nodes if nodes[name]["kind"] == "namespace"]))
+    managed = [name for name in list_interfaces(document) if not is_controlled(document, name)]
+    view = _verify(stack, random.choice(managed))
     tally.judge("verify", not view["differences"], f"finds differences: {view['differences'][:2]}")
-    _judge_cells(view, document, protocol, fates, tally)
+    faults = [*view["blocked"], *view["other_faults"]]
+    tally.judge("verify", not faults, f"finds faults: {faults[:1]}")
+    _judge_cells(view, document, protocol, probed.fates, tally)
+    _judge_ways_in(view, probed.fates, tally)
+    pairs = {(stray.sender, stray.receiver) for stray in strays}
+    for packet, fates in probed.arrivals.items():
+        pairs.update((packet.source.namespace, fate.receiver.namespace) for fate in fates)
+    for packet, fates in probed.fates.items():
+        pairs.update((fate.receiver.namespace, packet.source.namespace) for fate in fates)
+    _judge_isolation(view, document, pairs, tally)
+
+
+def _judge_ways_in(view: Any, fates: Fates, tally: Tally) -> None:
     entered = {path["endpoint"] for path in view["outside"] if path["incoming"]}
-    connected = set()
-    for packet, fate in fates.items():
-        source = packet.source.namespace
-        receiver = fate.receiver.namespace
-        if source == OUTSIDE and packet.destination != fate.receiver.address:
-            tally.judge("verify", f"{receiver}:eth0" in entered, f"omits the way in of {packet}")
-        if OUTSIDE not in (source, receiver):
-            connected.update(permutations((nodes[source]["tenant"], nodes[receiver]["tenant"])))
+    for packet, some in fates.items():
+        for receiver in (fate.receiver for fate in some):
+            if packet.source.namespace == INTERNET and packet.destination != receiver.address:
+                tally.judge(
+                    "verify", f"{receiver.namespace}:eth0" in entered, f"omits the way in of {packet}"
+                )
+
+
+def _judge_isolation(view: Any, document: Document, pairs: set[tuple[str, str]], tally: Tally) -> None:
+    """Judge the isolation by the pairs of namespaces between which a packet or its answer has passed."""
+    inside = (pair for pair in pairs if set(pair).isdisjoint(OUTSIDE))
+    connected = {tuple(document["nodes"][name]["tenant"] for name in pair) for pair in inside}
     for result in view["isolation"]:
         is_wrong = result["status"] == "holds" and (result["tenant"], result["other"]) in connected
         if result["status"] == "unproven":
@@ -61,19 +94,26 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
     topology = load(document)
     kinds = with_other_ways(list_traffic_classes(topology), topology)
     cells = dict(_list_cells(view))
+    controlled = {f"{name}:eth0" for name in list_interfaces(document) if is_controlled(document, name)}
     made = set()
-    for packet, fate in fates.items():
-        way = Way.DIRECT if packet.destination == fate.receiver.address else Way.NAT
-        version = 6 if is_ipv6(packet.destination) else 4
-        made.add(
-            (f"{packet.source.namespace}:eth0", f"{fate.receiver.namespace}:eth0", way, version, fate.port)
-        )
+    for packet, some in fates.items():
+        for fate in some:
+            way = Way.DIRECT if packet.destination == fate.receiver.address else Way.NAT
+            ends = (packet.source, fate.receiver)
+            version = 6 if is_ipv6(packet.destination) else 4
+            if all(is_primary(document, end) for end in ends):
+                made.add((*(f"{end.namespace}:eth0" for end in ends), way, version, fate.port))
+    names = ("icmp", "icmpv6") if protocol == "icmp" else (protocol,)
+    numbers = [PROTOCOL_NUMBERS[name] for name in names]
     for pair, (index, kind) in product(permutations(topology.endpoints(), 2), enumerate(kinds)):
-        if kind.protocol != PROTOCOL_NUMBERS[protocol] or kind.way not in (Way.DIRECT, Way.NAT):
+        if kind.protocol not in numbers or kind.way not in (Way.DIRECT, Way.NAT):
             continue
-        ports = [port for port in PORTS if any(first <= port <= last for first, last in kind.ports)]
+        spans = kind.ports or [(0, 0)]
+        ports = [port for port in list_ports(protocol) if any(first <= port <= last for first, last in spans)]
         real = [(*pair, kind.way, kind.version, port) in made for port in ports]
         why = cells[pair]["why"][index] if pair in cells else "no cell"
+        if why == "no cell" and not controlled.isdisjoint(pair):
+            why = "undecided"
         # One forwarded port makes its whole kind of traffic reachable.
         for arrives in [any(real)] if kind.way is Way.NAT else real:
             if why == "undecided":
@@ -82,15 +122,24 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
                 tally.judge("verify", arrives == (why == "reaches"), f"'{why}' for {kind.text} of {pair}")
 
 
+def _is_plain(document: Document, place: Place) -> bool:
+    """Check whether an endpoint sends by its gateway, and is linked to the managed bridge of its node."""
+    if not place.namespace.startswith(("net", "back")) or is_ipv6(place.address):
+        return False
+    node = document["nodes"][place.namespace]
+    has_router = bool(find_router(document, place.namespace))
+    return has_router and "default_route" not in node and "bridge" not in node["interfaces"]["eth0"]
+
+
 def judge_leak(stack: Stack, document: Document, random: Random, tally: Tally) -> None:
     """Let a foreign flow pass one UDP port to another tenant, if two tenants share a bridge."""
     nodes = document["nodes"]
-    routed = [place for place in list_places(document) if place.address.startswith("10.")]
+    routed = [place for place in list_places(document) if _is_plain(document, place)]
     pairs = []
     for source, receiver in permutations(routed, 2):
         a = nodes[source.namespace]
         b = nodes[receiver.namespace]
-        if a["tenant"] != b["tenant"] and a["bridge"] == b["bridge"]:
+        if a["tenant"] != b["tenant"] and a["bridge"] == b["bridge"] and source.address != receiver.address:
             pairs.append((source, receiver))
     if not pairs:
         return
