@@ -139,7 +139,7 @@ def _beyond_uplinks(view: TraceView, arrived: Mapping[str, dict[str, str]], sour
     for end, fields in arrived.items():
         address = fields.get("nw_dst") or fields.get("ipv6_dst")
         is_only_exit = isinstance(topology.nodes.get(end), Uplink) and view.forth.reached == (end,)
-        if address and is_only_exit and source.is_endpoint and _can_return(topology, address, end):
+        if address and is_only_exit and end != source.end and _can_return(topology, address, end):
             return _undecided(
                 view, f"it leaves through {end}, and only an outside system can send it back in"
             )
