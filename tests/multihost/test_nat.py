@@ -20,7 +20,9 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
 from tests.support.waiting import until, until_no_problems
+from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.features.lan.shared_routers import shared_routers
+from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load
 
@@ -62,9 +64,15 @@ class NatLab(Lab):
     def copied(self, active: str, *ports: str) -> bool:
         """Whether the next host in line knows translated connections to these ports."""
         order = [one.host for one in shared_routers(self.topology)[0].order]
-        command = "OVS_RUNDIR=/run/vswitchctl/ovs ovs-appctl dpctl/dump-conntrack"
-        said = self.run(order[order.index(active) + 1], "sh", "-c", command)
+        said = self.conntrack(order[order.index(active) + 1])
         return all(f"dport={port}" in said for port in ports)
+
+    def conntrack(self, host: str) -> str:
+        return self.run(host, "sh", "-c", "OVS_RUNDIR=/run/vswitchctl/ovs ovs-appctl dpctl/dump-conntrack")
+
+    def apply(self, text: str) -> None:
+        command = 'printf %s "$0" >/run/nat.yaml && vswitchctl apply /run/nat.yaml --yes'
+        self.run("hv1", "sh", "-c", command, text)
 
 
 @pytest.fixture(scope="module")
@@ -152,13 +160,8 @@ def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses
             for address, host in holders.items()
         )
 
-    def apply(text: str) -> None:
-        lab.run(
-            "hv1", "sh", "-c", 'printf %s "$0" >/run/nat.yaml && vswitchctl apply /run/nat.yaml --yes', text
-        )
-
     try:
-        apply(yaml.safe_dump(document, sort_keys=False))
+        lab.apply(yaml.safe_dump(document, sort_keys=False))
         until(announced, "the hosts have announced the new addresses")
         for node in HOSTS:
             for number in (50, 61, 62, 63):
@@ -167,7 +170,7 @@ def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses
         for node in ("red-1", "red-3"):
             assert "the reply comes back" in lab.run("hv1", "vswitchctl", "trace", node, "198.51.100.62")
     finally:
-        apply(lab.file.read_text())
+        lab.apply(lab.file.read_text())
 
 
 def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLab) -> None:
@@ -233,6 +236,65 @@ def test_connections_go_on_when_the_host_that_translates_them_fails_and_is_back(
         ends = {name: process.communicate("\n", timeout=60)[0].strip() for name, process in running.items()}
         assert set(ends.values()) == {"on"}, ends
     assert max(moved.values()) <= 2, "one way and back"
+
+
+def test_a_standby_host_does_not_restore_the_connections_of_a_moved_floating_ip(lab: NatLab) -> None:
+    """The first holder is the target of a forward, so the active host translates its floating IP."""
+    active, standby, _ = (one.host for one in shared_routers(lab.topology)[0].order)
+    until(lambda: lab.translating() == active, "the first host translates")
+    document = yaml.safe_load(lab.file.read_text())
+
+    def give_address_to(node: str) -> None:
+        document["routers"]["red"]["floating"]["198.51.100.12"] = node
+        lab.apply(yaml.safe_dump(document, sort_keys=False))
+
+    def has_copy() -> bool:
+        return "reply=(src=10.1.0.13,dst=198.51.100.1,sport=5353" in lab.conntrack(standby)
+
+    def send_and_look() -> bool:
+        run(*lab.outside("bash", "-c", "echo >/dev/udp/198.51.100.12/5353"))
+        return has_copy()
+
+    try:
+        give_address_to("red-3")
+        until(send_and_look, "the standby host has copied the connection")
+        give_address_to("red-1")
+        until(lambda: not has_copy(), "the copy has ended", 10)
+        time.sleep(REFRESH_INTERVAL + COPY_INTERVAL)
+        assert not has_copy()
+    finally:
+        lab.apply(lab.file.read_text())
+
+
+def test_copies_end_on_hosts_that_miss_the_end_or_stop_copying(lab: NatLab) -> None:
+    active, standby, last = (one.host for one in shared_routers(lab.topology)[0].order)
+    until(lambda: lab.translating() == active, "the first host translates")
+
+    def open_ports(host: str) -> set[str]:
+        return set(re.findall(r"dport=(900[12])\).*ESTABLISHED", lab.conntrack(host)))
+
+    node = next(name for name in ("red-1", "red-3", "blue-1") if HOSTS[name] != standby)
+    with ExitStack() as stack:
+        stack.callback(lab.ok, "heal")
+        ports = "9001", "9002"
+        started(stack, "ready", *(lab.outside(*PROGRAM, "serve", port) for port in ports))
+        clients = (lab.inside(node, *PROGRAM, "hear", OUTSIDE, port) for port in ports)
+        closing, staying = started(stack, "open", *clients)
+        until(lambda: open_ports(standby) == set(ports), "the standby host has copied the connections")
+        lab.ok("fail", "daemon", standby)
+        lab.ok("fail", "uplink", standby)
+        until(lambda: open_ports(last) == set(ports), "the last host has become the standby host")
+        assert end({"closing": closing}) == {"closing": "on"}
+        until(lambda: open_ports(active) == {"9002"}, "the connection is closed")
+        lab.ok("heal")
+        until(lambda: open_ports(standby) == {"9002"}, "the standby host has only the open connection")
+        until(lambda: not open_ports(last), "the last host has deleted its copies")
+        assert end({"staying": staying}) == {"staying": "on"}
+
+
+def test_another_host_verifies_on_request(lab: NatLab) -> None:
+    view = lab.api("hv1", "/topologies/nat-site:verify?host=hv2&from=blue-1&to=blue-2")
+    assert view["proof"]["asked"] == view["proof"]["of"] > 0
 
 
 SEND_FRAMES = """

@@ -16,7 +16,6 @@ from vswitchctl.features.nat.standby_connections import (
     CATCH_UP_TIME,
     LocalRouter,
     list_local_routers,
-    outer_address,
 )
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.gateways import Standing
@@ -84,7 +83,7 @@ class HandoverCheck(Worker, Watcher):
     def _begin(self, local: LocalRouter) -> _Handover:
         table = connection_table(self._loop, self._context.appctl)
         connections = select_transferable(() if table is None else table.read(local.zone)).connections
-        shared = [entry for entry in connections if outer_address(entry) not in local.router.floating]
+        shared = [entry for entry in connections if local.is_shared(entry)]
         return _Handover({_identity(entry) for entry in shared}, time.monotonic() + GIVE_UP_TIME)
 
     def _is_finished(self, local: LocalRouter, handover: _Handover, snapshot: Snapshot) -> bool:

@@ -3,6 +3,9 @@
 The first standby host copies the active host's conntrack entries every few seconds while there are any, and
 so does a host that waits to take its gateway back. After a takeover, the new active host keeps copying
 until the previous one has stopped translating.
+
+A copy ends with its original. The active host normally reports that end, but a host can miss the report or
+stop copying. Its entries then become leftovers, which it deletes after a short time.
 """
 
 from __future__ import annotations
@@ -10,8 +13,9 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
+from types import MappingProxyType
 from typing import NamedTuple
 
 from openflow_apps.lan.vlan_probe import token_of
@@ -25,22 +29,25 @@ from vswitchctl.drivers.conntrack.select import (
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, VswitchctlError
+from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.features.lan.election import heard_standing
 from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.features.lan.shared_routers import SharedRouter, shared_routers
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL, TRAFFIC_TOKEN
+from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import Connection
-from vswitchctl.model.state.gateways import Election, Standing
+from vswitchctl.model.state.gateways import Standing
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
@@ -54,6 +61,13 @@ CATCH_UP_TIME = scaled(6.0)
 
 CATCH_UP_INTERVAL = scaled(0.2)
 
+LEFTOVER_TIME = scaled(8.0)
+"""The seconds for which a host keeps an entry that the active host lacks.
+
+The active host may have lost the entry in a restart, and fetches it within `CATCH_UP_TIME`. The time is
+shorter than `PROBATION_TIME`, so that a returning host has no leftovers when it takes its gateway back.
+"""
+
 TCP_REFRESH_INTERVAL = 60.0
 """The interval in seconds at which a standby NAT host refreshes its copied TCP connections.
 
@@ -65,7 +79,9 @@ class _Copy(NamedTuple):
     """A snapshot of one router's NAT connections, copied from another host (`source`).
 
     `reading` identifies the snapshot, so that the source can send only the changes since then. It is empty
-    before the first copy and after a failure. The times come from `time.monotonic`.
+    before the first copy and after a failure. `rules` are the NAT rules that selected the connections.
+    `leftovers` has the local entries that the source lacks, each with the time at which to delete it. The
+    times come from `time.monotonic`.
     """
 
     source: str
@@ -74,6 +90,8 @@ class _Copy(NamedTuple):
     refresh_at: float = 0.0
     tcp_refresh_at: float = 0.0
     copied_at: float = 0.0
+    rules: Translations | None = None
+    leftovers: Mapping[Connection, float] = MappingProxyType({})
 
 
 class LocalRouter(NamedTuple):
@@ -83,6 +101,20 @@ class LocalRouter(NamedTuple):
     zone: int
     router: SharedRouter
     seat: Seat
+    rules: Translations | None
+
+    def is_shared(self, connection: Connection) -> bool:
+        """Check whether a connection belongs to the active host, and not to the host of a floating IP."""
+        return outer_address(connection) not in self.router.floating
+
+    def allows(self, connection: Connection) -> bool:
+        """Check whether the present NAT rules allow the translation that a connection uses."""
+        return self.rules is not None and self.rules.has(connection)
+
+
+@derived(*GRAPH)
+def _rules_by_router(topology: Topology) -> Mapping[str, Translations | None]:
+    return {router.name: translations(topology, router.name) for router in shared_routers(topology)}
 
 
 def list_local_routers(intent: Intent, host: str) -> Iterator[LocalRouter]:
@@ -92,7 +124,9 @@ def list_local_routers(intent: Intent, host: str) -> Iterator[LocalRouter]:
             entity = Section.ROUTERS.id(router.name)
             seat = seats.get((name, router.network))
             if seat is not None and entity in stored.zones:
-                yield LocalRouter(holder_of(stored.topology, entity), stored.zones[entity], router, seat)
+                rules = _rules_by_router(stored.topology)[router.name]
+                holder = holder_of(stored.topology, entity)
+                yield LocalRouter(holder, stored.zones[entity], router, seat, rules)
 
 
 class NatStandby(Worker, Watcher):
@@ -113,6 +147,8 @@ class NatStandby(Worker, Watcher):
         """The other host that has last translated for each router."""
         self._catch_up_ends: dict[int, float] = {}
         """The time until which this host copies for each router that it has taken over."""
+        self._discard_times: dict[int, float | None] = {}
+        """When to delete the entries of each router that this host does not copy, or None if that is done."""
         self._interruptions = deque[Owner]()
         """The networks whose gateway has stopped here, even if it is back when the worker looks."""
         self._has_notice = False
@@ -175,31 +211,59 @@ class NatStandby(Worker, Watcher):
         may_be_next = is_first_standby or waits_to_return
         # If this host has just handed the network over, a copy could replace a local entry that the new
         # active host has not fetched yet.
-        if not may_be_next or (topology, network) in snapshot.fact(UNCOPIED_NETWORKS):
+        is_handing_over = (topology, network) in snapshot.fact(UNCOPIED_NETWORKS)
+        if is_handing_over or active_host == self._loop.host:
             self._due.pop(zone, None)
+            self._discard_times.pop(zone, None)
             return None
-        return self._copy_on_schedule(local, active_host, snapshot, has_notice)
+        if not may_be_next:
+            self._due.pop(zone, None)
+            return self._discard(local)
+        self._discard_times.pop(zone, None)
+        return self._copy_on_schedule(local, active_host, has_notice)
 
-    def _copy_on_schedule(
-        self, local: LocalRouter, active_host: str, snapshot: Snapshot, has_notice: bool
-    ) -> float:
+    def _discard(self, local: LocalRouter) -> float | None:
+        """Delete the entries of a router that this host no longer copies. Return the seconds until then."""
+        zone = local.zone
+        now = time.monotonic()
+        discard_at = self._discard_times.setdefault(zone, now + LEFTOVER_TIME)
+        if discard_at is None:
+            return None
+        if now < discard_at:
+            return discard_at - now
+        self._copies.pop(zone, None)
+        table = connection_table(self._loop, self._appctl)
+        try:
+            if table is not None and self._loop.snapshot().holders.has_zone(zone, local.holder):
+                table.end(zone, _read_shared(table, local))
+        except VswitchctlError as error:  # The other routers must still be copied.
+            LOG.debug("cannot delete old copies of NAT connections: %s", error)
+            return RETRY_SECONDS
+        self._discard_times[zone] = None
+        return None
+
+    def _copy_on_schedule(self, local: LocalRouter, active_host: str, has_notice: bool) -> float:
         """Copy from the active host if a copy is due. Return the seconds until the next copy.
 
         A router without connections is copied rarely, because the active host sends a notice of new traffic.
         """
         zone = local.zone
-        topology = local.holder.owner.topology
         now = time.monotonic()
         copy = self._copies.get(zone)
         if copy is None or copy.source != active_host or zone not in self._due:
+            # Only a whole reading reveals the entries that have ended while this host had another role.
+            self._copies.pop(zone, None)
+            self._due[zone] = now
+        elif copy.reading and copy.rules != local.rules:
             self._due[zone] = now
         elif has_notice:
             self._due[zone] = min(self._due[zone], max(now, copy.copied_at + COPY_INTERVAL))
         if now >= self._due[zone]:
             is_copied = self._copy_router(local, active_host, is_active=False)
-            peers_send_notices = not snapshot.fact(ELECTIONS).get(topology, Election()).has_older_peers
-            is_idle = is_copied and peers_send_notices and not self._copies[zone].connections
-            self._due[zone] = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
+            is_idle = is_copied and not self._copies[zone].connections
+            next_copy = now + (TCP_REFRESH_INTERVAL if is_idle else COPY_INTERVAL)
+            leftovers = self._copies[zone].leftovers if is_copied else {}
+            self._due[zone] = min([next_copy, *leftovers.values()])
         return self._due[zone] - now
 
     def _catch_up(self, local: LocalRouter, snapshot: Snapshot) -> float | None:
@@ -207,6 +271,7 @@ class NatStandby(Worker, Watcher):
         zone = local.zone
         now = time.monotonic()
         self._due.pop(zone, None)
+        self._discard_times.pop(zone, None)
         if now >= self._catch_up_ends.setdefault(zone, now + CATCH_UP_TIME):
             self._copies.pop(zone, None)
             self._predecessors.pop(zone, None)
@@ -239,6 +304,7 @@ class NatStandby(Worker, Watcher):
             if not is_same_router:
                 self._predecessors.pop(zone, None)
                 self._catch_up_ends.pop(zone, None)
+                self._discard_times.pop(zone, None)
         self._zones = zones
 
     def _copy_router(self, local: LocalRouter, source: str, *, is_active: bool) -> bool:
@@ -263,7 +329,7 @@ class NatStandby(Worker, Watcher):
                 )
             self._copies[zone] = _Copy(source)
             return False
-        self._copies[zone] = copy._replace(copied_at=time.monotonic())
+        self._copies[zone] = copy._replace(copied_at=time.monotonic(), rules=local.rules)
         return True
 
     def _transfer(self, table: Conntrack, local: LocalRouter, last_copy: _Copy, is_active: bool) -> _Copy:
@@ -273,23 +339,30 @@ class NatStandby(Worker, Watcher):
         Unreachable, NotFound or ApplyError.
         """
         zone = local.zone
-        floating_ips = local.router.floating
+        if last_copy.rules != local.rules:
+            if last_copy.connections:  # A refresh may have restored entries that the new rules have ended.
+                table.end(zone, [entry for entry in _read_shared(table, local) if not local.allows(entry)])
+            last_copy = _Copy(last_copy.source, leftovers=last_copy.leftovers)
         reading, changes = request_connections(self._peers, last_copy.source, local.holder, last_copy.reading)
         if not self._loop.snapshot().holders.has_zone(zone, local.holder):
             raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
 
-        def without_floating_ips(entries: Iterable[Connection]) -> tuple[Connection, ...]:
-            return tuple(entry for entry in entries if outer_address(entry) not in floating_ips)
+        def select_wanted(entries: Iterable[Connection]) -> tuple[Connection, ...]:
+            # The source may lag behind, and still have connections that the present rules forbid.
+            return tuple(entry for entry in entries if local.is_shared(entry) and local.allows(entry))
 
         changes = changes._replace(
-            connections=without_floating_ips(changes.connections), ended=without_floating_ips(changes.ended)
+            connections=select_wanted(changes.connections), ended=select_wanted(changes.ended)
         )
         if not is_active:
             table.end(zone, changes.ended)
         create_missing_connections(table, zone, changes.connections)
         connections = apply_change(last_copy.connections if reading.since else (), changes)
         copy = last_copy._replace(reading=reading.reading, connections=connections)
-        return copy if is_active else _refresh(table, local.holder.owner, zone, copy)
+        if is_active:
+            return copy
+        copy = _end_leftovers(table, local, copy, is_whole=not reading.since)
+        return _refresh(table, local.holder.owner, zone, copy)
 
 
 def _interrupted_gateways(before: Pass, after: Pass) -> set[Owner]:
@@ -304,6 +377,35 @@ def _interrupted_gateways(before: Pass, after: Pass) -> set[Owner]:
         for gateway in answered
         if gateway.owner not in remaining or (gateway.bridge, gateway.ofport) in down
     }
+
+
+def _read_shared(table: Conntrack, local: LocalRouter) -> list[Connection]:
+    """Return the open connections in this host's table that only the active host translates."""
+    connections = select_transferable(table.read(local.zone)).connections
+    return [entry for entry in connections if entry.translated and local.is_shared(entry)]
+
+
+def _end_leftovers(table: Conntrack, local: LocalRouter, copy: _Copy, *, is_whole: bool) -> _Copy:
+    """Delete the local entries that the source has lacked for `LEFTOVER_TIME`.
+
+    A whole reading does not say which connections have ended, so it is compared with the local table.
+    """
+    suspects = _read_shared(table, local) if is_whole else list(copy.leftovers)
+    originals = {(entry.protocol, entry.original) for entry in copy.connections} if suspects else set()
+    now = time.monotonic()
+    leftovers = {}
+    expired = []
+    for entry in suspects:
+        if (entry.protocol, entry.original) in originals:
+            continue
+        deadline = copy.leftovers.get(entry, now + LEFTOVER_TIME)
+        if now >= deadline:
+            expired.append(entry)
+        else:
+            leftovers[entry] = deadline
+    if expired:
+        table.end(local.zone, expired)
+    return copy._replace(leftovers=leftovers)
 
 
 def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:

@@ -31,7 +31,6 @@ class Standby:
         self.continued: list[bool] = []
         self.connections = ("a connection",)
         self.standing = Standing.READY
-        self.has_older_peers = False
         self.seconds = 0.0
         self.stored = allocated(TOPOLOGY)
         (self._seat,) = list_seats({TOPOLOGY.name: self.stored}, host)
@@ -40,12 +39,13 @@ class Standby:
         self.worker = NatStandby(lambda: {TOPOLOGY.name: self.stored}, loop, None, None)
         module = "vswitchctl.features.nat.standby_connections"
         monkeypatch.setattr(self.worker, "_transfer", self._transfer)
+        monkeypatch.setattr(self.worker, "_discard", lambda _: None)
         monkeypatch.setattr(f"{module}.connection_table", lambda *_: "a table")
         monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: self.seconds))
 
     def _snapshot(self) -> Snapshot:
         uplinks = {self._seat.uplink.name: UplinkElection(self.standing)}
-        election = Election(uplinks, has_older_peers=self.has_older_peers)
+        election = Election(uplinks)
         return Snapshot(self._last, facts={ELECTIONS: {TOPOLOGY.name: election}})
 
     def _transfer(self, table, local, known, is_active):
@@ -76,15 +76,11 @@ def test_only_the_interval_and_a_changed_role_cause_a_copy(monkeypatch: pytest.M
     assert standby.hears(SECOND, after=1) == [SECOND]
 
 
-@pytest.mark.parametrize("has_older_peers", [False, True])
-def test_an_idle_host_is_asked_only_if_it_sends_no_notices(
-    monkeypatch: pytest.MonkeyPatch, has_older_peers: bool
-) -> None:
+def test_an_idle_host_is_rarely_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     standby = Standby(monkeypatch, SECOND)
     standby.connections = ()
-    standby.has_older_peers = has_older_peers
     copies = [bool(standby.hears(FIRST, after=5)) for _ in range(10)]
-    assert sum(copies) == (10 if has_older_peers else 1)
+    assert sum(copies) == 1
 
 
 def test_a_host_copies_nothing_from_a_standby_host_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
