@@ -62,6 +62,40 @@ nodes:
             interfaces: {eth0: {network: lan, ip: auto, acls: lan}}}
 """
 
+AMONG_OTHERS = """
+name: shared
+tenants: {red: {}, blue: {}, site: {}}
+networks:
+  web: {tenant: red, subnets: [10.1.0.0/24, "fd00:1::/64"], gateway: [10.1.0.1, "fd00:1::1"], dhcp: true}
+  db: {tenant: red, subnets: [10.3.0.0/24], gateway: 10.3.0.1}
+  lan: {tenant: blue, subnets: [10.77.0.0/24], gateway: 10.77.0.1}
+  far: {tenant: blue, subnets: [10.77.1.0/24, "fd77::/64"], gateway: [10.77.1.1, "fd77::1"]}
+  transit: {tenant: site, subnets: [198.51.100.0/24], gateway: 198.51.100.77}
+routers:
+  red: {tenant: red, networks: [web], through_host: true}
+  blue: {tenant: blue, networks: [far], through_host: true, forwards: [{port: 7777, to: ro-far}]}
+  both: {tenant: red, networks: [db, lan], connects: [blue], outside: transit, nat: 198.51.100.10,
+         routes: [{to: default, via: 198.51.100.1}], forwards: [{port: 80, to: ro-blue}]}
+acls:
+  web:
+    - {direction: out, action: allow, protocol: tcp, ports: [80, 443], to: outside}
+    - {direction: out, action: allow, protocol: udp, to: outside}
+    - {direction: out, action: allow, protocol: tcp, ports: 22, to: {dns: example.org}}
+    - {direction: out, action: allow, protocol: tcp, ports: 25, to: {cidr: 192.0.2.0/25}}
+  db: [{direction: out, action: deny, to: {network: lan}}, {direction: out, action: allow}]
+nodes:
+  ro-br: {kind: bridge}
+  wan-out: {kind: uplink, bridge: ro-br, interface: wan-out, network: transit}
+  ro-red: {kind: namespace, tenant: red, bridge: ro-br,
+           interfaces: {eth0: {network: web, ip: auto, acls: web}}}
+  ro-db: {kind: namespace, tenant: red, bridge: ro-br, interfaces: {eth0: {network: db, ip: auto, acls: db}}}
+  ro-blue: {kind: namespace, tenant: blue, bridge: ro-br, interfaces: {eth0: {network: lan, ip: auto}}}
+  ro-far: {kind: namespace, tenant: blue, bridge: ro-br, interfaces: {eth0: {network: far, ip: auto}}}
+"""
+
+FOREIGN = r"10\.7[678]\.\d|fd7[67]::|203\.0\.113\.|198\.51\.100\.(?:77|0/)|0xc633644d|_dst=7777"
+"""The addresses of the host and of the other tenants, the gaps beside them, and a gateway as a number."""
+
 
 @pytest.fixture
 def client(stack, tmp_path):
@@ -96,6 +130,10 @@ def default_route():
     run("ip", "route", "add", "default", "via", "203.0.113.1")
     yield
     run("ip", "link", "delete", "way-out")
+
+
+def quote_foreign(text: str) -> list[str]:
+    return [text[max(0, found.start() - 200) : found.end()] for found in re.finditer(FOREIGN, text)]
 
 
 def plan(http: httpx.Client, text: str):
@@ -153,6 +191,50 @@ def test_a_tenant_cannot_trace_through_the_exit_host_into_a_foreign_router(stack
             assert refusal.status_code == 403
             assert "blue" not in refusal.text
         assert tenant.post("/trace", json={"source": "ro-red", "to": "192.0.2.10"}).status_code == 200
+
+
+@pytest.mark.usefixtures("default_route")
+def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, client, tmp_path) -> None:
+    file = tmp_path / "among.yaml"
+    file.write_text(AMONG_OTHERS)
+    stack.apply(file)
+    with client("--tenant", "red") as tenant, stack.http() as root:
+        routes = root.get(root.base_url.join("/openapi.json")).json()["paths"]
+        paths = [path.removeprefix("/api/v1") for path in routes if "get" in routes[path]]
+        paths = [re.sub(r"^/topologies/{\w+}", "/topologies/shared", path) for path in paths]
+        paths += ["/flows?source=desired&structured=true", "/flows?format=ofctl"]
+        for path in paths:
+            if "{" not in path:
+                reply = tenant.get(path)
+                assert reply.status_code in (200, 403, 404), (path, reply.text)
+                assert not quote_foreign(reply.text), path
+        assert re.search(FOREIGN, root.get("/flows?tenant=red").text)
+        own_flows = tenant.get("/flows").text
+        for own in ("192.0.2.0/25", "nat(src=198.51.100.10", "10.1.0.0/24", "fd00:1::/64", "10.3.0.0/24"):
+            assert own in own_flows
+
+        def list_hit_flows(http: httpx.Client, address: str) -> list[tuple[str, int, str]]:
+            query = {"acl": "web", "packet": f"udp,udp_dst=9,nw_dst={address}"}
+            return [
+                (flow["table"], flow["priority"], flow["match"])
+                for flow in http.get("/flows", params=query).json()
+            ]
+
+        assert list_hit_flows(root, "10.77.1.9") != list_hit_flows(root, "10.78.1.9")
+        assert list_hit_flows(tenant, "10.77.1.9") == list_hit_flows(tenant, "10.78.1.9") != []
+
+        for source, to, port, is_delivered in (
+            ("ro-red", "10.78.1.9", 80, True),
+            ("ro-red", "10.77.1.9", 22, False),
+            ("ro-red", "203.0.113.10", 80, False),
+            ("ro-db", "10.77.0.99", 80, False),
+            ("ro-db", "192.0.2.200", 80, True),
+        ):
+            reply = tenant.post("/trace", json={"source": source, "to": to, "protocol": "tcp", "port": port})
+            assert reply.status_code == 200, (to, reply.text)
+            assert (reply.json()["forth"]["verdict"] == "delivered") == is_delivered, reply.json()["sentence"]
+            assert not quote_foreign(reply.text.replace(to, "")), to
+            assert "address of the exit host" not in reply.text
 
 
 def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):

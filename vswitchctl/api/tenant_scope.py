@@ -19,8 +19,9 @@ from itertools import islice
 from typing import Any, NamedTuple, TypeVar
 
 from vswitchctl.api.host import Host
+from vswitchctl.api.tenant_addresses import KnownAddresses, find_known_addresses
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
-from vswitchctl.api.tenant_redaction import redact
+from vswitchctl.api.tenant_redaction import conceal_in_messages, conceal_in_trace, redact
 from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.diagnostics.tracing.dns_names import as_dns_name
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
@@ -34,7 +35,7 @@ from vswitchctl.model.views.acls import AclLogLine
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.connections import ConnectionQuery, MacQuery
 from vswitchctl.model.views.entities import RouterView
-from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import TenantView, TopologyView
 from vswitchctl.model.views.tokens import TenantName
@@ -151,12 +152,16 @@ class TenantScope:
             raise NotFound(f"unknown topology '{topology}'")
         return owned
 
+    def _known_in(self, topology: str) -> KnownAddresses:
+        return find_known_addresses(self._host.inventory.document(topology), self._tenant.name)
+
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
         """Filter a list down to the tenant's objects, and remove any mention of other tenants' objects."""
         return self._views(views, self._owned_by_topology())
 
     def _views(self, views: Iterable[V], ownership: Mapping[str, TenantPart]) -> tuple[V, ...]:
         current_tenant_id = cache(self._tenant_id)
+        known_in = cache(self._known_in)
         visible_views = []
         for view in views:
             topology = getattr(view, "topology", "")
@@ -165,7 +170,8 @@ class TenantScope:
             # Hide the records of a deleted tenant that had the same name.
             recorded_id = getattr(view, "tenant_id", "")
             if not recorded_id or recorded_id == current_tenant_id(topology):
-                visible_views.append(_without_foreign_names(view, ownership[topology]))
+                own_view = _without_foreign_names(view, ownership[topology])
+                visible_views.append(conceal_in_messages(own_view, known_in(topology)))
         return tuple(visible_views)
 
     def _tenant_id(self, topology: str) -> str | None:
@@ -209,13 +215,13 @@ class TenantScope:
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         owned = self._owned_in(name)
         detail = self._host.inventory.topology(name, everywhere=everywhere)
-        return _tenant_detail(detail, owned, self.tenants(everywhere=everywhere))
+        return _tenant_detail(detail, owned, self._known_in(name), self.tenants(everywhere=everywhere))
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         ownership = self._owned_by_topology()
         tenants = self.tenants(everywhere=everywhere)
         return tuple(
-            _tenant_detail(detail, ownership[detail.view.name], tenants)
+            _tenant_detail(detail, ownership[detail.view.name], self._known_in(detail.view.name), tenants)
             for detail in self._host.inventory.details(everywhere=everywhere)
             if detail.view.name in ownership
         )
@@ -275,13 +281,37 @@ class TenantScope:
         """Return the tenant's OpenFlow flows. Reject a query that names another tenant's object."""
         ownership = self._owned_by_topology()
         self._check_query(query)
+        own_query = replace(query, tenant=str(self._tenant), limit=None)
         try:
-            views = self._host.flows.flows(replace(query, tenant=str(self._tenant), limit=None))
+            if query.packet is None:
+                views = self._host.flows.flows(own_query)
+            else:
+                # If a hidden flow could shadow a visible one, a series of packets would reveal its match.
+                views = self._host.flows.flows(own_query, among=self._list_flow_places(own_query, ownership))
         except NotFound as error:
             raise NotFound("the query names an object that does not exist for this tenant") from error
-        entities = _qualified_entities(ownership)
         foreign = _foreign_names(ownership)
-        return islice((redact(view, foreign) for view in views if view.entity in entities), query.limit)
+        return islice((redact(view, foreign) for view in self._readable(views, ownership)), query.limit)
+
+    def _readable(self, views: Iterable[FlowView], ownership: Mapping[str, TenantPart]) -> Iterator[FlowView]:
+        entities = _qualified_entities(ownership)
+        known_in = cache(self._known_in)
+        for view in views:
+            topology, _, _ = view.entity.partition("/")
+            if view.entity in entities and known_in(topology).may_read(view):
+                yield view
+
+    def _list_flow_places(self, query: FlowQuery, ownership: Mapping[str, TenantPart]) -> set[FlowPlace]:
+        """Return the places of all flows that the tenant may read in the bridges and tables of a query."""
+        whole = FlowQuery(
+            bridge=query.bridge,
+            table=query.table,
+            topology=query.topology,
+            tenant=query.tenant,
+            source=query.source,
+            sort="none",
+        )
+        return {view.place for view in self._readable(self._host.flows.flows(whole), ownership)}
 
     def _check_query(self, query: FlowQuery) -> None:
         defaults = type(query)()
@@ -333,7 +363,9 @@ class TenantScope:
         paths = [path for path in (view.forth, view.back) if path is not None]
         if not all(self._may_see_path(path, ownership) for path in paths):
             raise self._foreign_path_error(paths, ownership)
-        return redact(self._without_foreign_fault(view), _foreign_names(ownership))
+        topology, _, _ = source.partition("/")
+        view = conceal_in_trace(self._without_foreign_fault(view), self._known_in(topology))
+        return redact(view, _foreign_names(ownership))
 
     def _check_trace_fields(self, request: TraceRequest) -> None:
         """Raise Forbidden if the request sets a field that a tenant must leave at its default."""
@@ -475,14 +507,15 @@ def _tenant_summary(view: TopologyView, owned: TenantPart, tenant: TenantView | 
 
 
 def _tenant_detail(
-    detail: TopologyDetail, owned: TenantPart, tenants: Iterable[TenantView]
+    detail: TopologyDetail, owned: TenantPart, known: KnownAddresses, tenants: Iterable[TenantView]
 ) -> TopologyDetail:
     tenant = next((view for view in tenants if view.topology == detail.view.name), None)
+    statuses = (status for status in detail.entities if status.entity in owned.entities)
     return TopologyDetail(
         view=_tenant_summary(detail.view, owned, tenant),
         document=owned.document,
         tags={net: tag for net, tag in detail.tags.items() if net in owned.document.networks},
-        entities=tuple(status for status in detail.entities if status.entity in owned.entities),
+        entities=tuple(conceal_in_messages(status, known) for status in statuses),
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 
 from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
@@ -19,8 +19,8 @@ from vswitchctl.diagnostics.flows.query import (
     with_zero_counters,
 )
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.flow import CountedFlow, FlowKey, FlowValue, PartedTable
-from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.flow import CountedFlow, FlowKey, FlowValue, PartedTable, priority, table_id
+from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
@@ -72,10 +72,11 @@ class FlowService:
         self._last_names = weakref.ref(names)
         return names
 
-    def flows(self, query: FlowQuery) -> Iterator[FlowView]:
+    def flows(self, query: FlowQuery, among: Container[FlowPlace] | None = None) -> Iterator[FlowView]:
         """Return a lazy iterator over the flows that match a query.
 
-        Errors such as NotFound are raised by this call, not during the iteration.
+        With `among`, the filter `packet` behaves as if the bridges had only these flows. Errors such as
+        NotFound are raised by this call, not during the iteration.
         """
         names = self.names()
         selection = Selection(query, names)
@@ -94,16 +95,21 @@ class FlowService:
         if window is not None and query.source != "desired":
             earlier = {
                 (match.bridge, match.flow.key): match.flow
-                for match in self._find_flows(bridges, query, selection, last)
+                for match in self._find_flows(bridges, query, selection, last, among)
             }
             # To measure traffic rates, wait and then read the flow counters a second time.
             threading.Event().wait(window)
-        selected = sort_and_paginate(self._find_flows(bridges, query, selection, last), query, earlier)
+        selected = sort_and_paginate(self._find_flows(bridges, query, selection, last, among), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)
         return map(viewer.view, selected)
 
     def _find_flows(
-        self, bridges: list[str], query: FlowQuery, selection: Selection, last: Pass
+        self,
+        bridges: list[str],
+        query: FlowQuery,
+        selection: Selection,
+        last: Pass,
+        among: Container[FlowPlace] | None,
     ) -> Iterator[FoundFlow]:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
         dumps = {bridge: self._reads(bridge) for bridge in bridges} if query.source != "desired" else {}
@@ -126,6 +132,8 @@ class FlowService:
                     whole_table = ((flow.key, flow.value) for flow in dumps[bridge])
                 elif query.source == "desired":
                     whole_table = last.desired.flows.get(bridge, PartedTable({})).entries()
+                if whole_table is not None and among is not None:
+                    whole_table = [flow for flow in whole_table if _place(bridge, flow[0]) in among]
                 is_selected = selection.on(bridge, whole_table)
                 pairs = flows_with_drift(bridge)
                 yield from (
@@ -135,3 +143,8 @@ class FlowService:
                 )
 
         return matching_flows()
+
+
+def _place(bridge: str, key: FlowKey) -> FlowPlace:
+    match = key[3:]  # The table and the priority take three bytes.
+    return bridge, table_id(key), -priority(key), match
