@@ -59,7 +59,7 @@ class Relay:
         caller = scope["state"]["caller"]
         call = scope["state"]["call"]
         try:
-            route_forwards_itself = call.access.members and not caller.host
+            route_forwards_itself = (call.access.members or call.access.forwards) and not caller.host
             if host in (LOCAL_HOST_ALIAS, self._peers.host) or route_forwards_itself:
                 responder = self._app
             else:

@@ -32,22 +32,26 @@ class Access:
     If `role` is None, reading needs the viewer role and writing needs the operator role.
 
     If `members` is true, a member of the database cluster may call the route on another host with a grant
-    (see `intent/migration_grants.py`). Such a route handles the parameter `?host=NAME` itself.
+    (see `intent/migration_grants.py`). Such a route handles the parameter `?host=NAME` itself, and so
+    does a route with `forwards`.
     """
 
     role: Role | None = None
     tenants: bool = False
     members: bool = False
+    forwards: bool = False
 
     def needs(self, method: str) -> Role:
         return self.role or (Role.VIEWER if method in READ_METHODS else Role.OPERATOR)
 
 
-def access(role: Role | None = None, *, tenants: bool = False, members: bool = False) -> Callable[[F], F]:
+def access(
+    role: Role | None = None, *, tenants: bool = False, members: bool = False, forwards: bool = False
+) -> Callable[[F], F]:
     """Return a decorator that sets a route's access rule. Place it below the `@router` decorator."""
 
     def declare(endpoint: F) -> F:
-        setattr(endpoint, _ACCESS_ATTRIBUTE, Access(role, tenants, members))
+        setattr(endpoint, _ACCESS_ATTRIBUTE, Access(role, tenants, members, forwards))
         return endpoint
 
     return declare

@@ -10,6 +10,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, error_line, print_json, warning_line
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
+from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -51,8 +52,9 @@ def verify(
         typer.Option(
             min=1,
             help=(
-                "The maximum number of packets to trace. If a complete check would exceed this limit, "
-                "the command groups similar packets and traces a sample from each group."
+                "The maximum number of packets to trace. The switches run at most "
+                "6 times as many traces. If a complete check would need more, the command "
+                "traces a sample and says what it has left out."
             ),
         ),
     ] = DEFAULT_TRACE_LIMIT,
@@ -113,10 +115,12 @@ def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
     """Run the verification and return its result. On a terminal, show the progress in the meantime."""
     view = None
     terminal = console(err=True)
-    with terminal.status("verify") as status:
+    with terminal.status("verify: choosing the packets") as status:
         for progress in client.verify(request):
             view = progress.result
-            status.update(f"verify: traced {progress.done} of {progress.total} packets")
+            if progress.total:
+                traces = counted(progress.traces, "trace")
+                status.update(f"verify: checked {progress.done} of {progress.total} packets with {traces}")
     assert view is not None  # noqa: S101  # The client raises an error if no result arrives.
     return view
 

@@ -9,6 +9,7 @@ forged requests.
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator
 
@@ -80,17 +81,39 @@ class _Relay:
             headers=_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
             content=await request.body(),
         )
+        return await self._forward(forwarded_request, request)
+
+    async def _forward(self, forwarded: httpx.Request, request: Request) -> Response:
         try:
-            response = await self._daemon.send(forwarded_request, stream=True)
+            response = await self._send(forwarded, request)
         except Unreachable as error:
             return _problem_response(503, error.message, error.remedy)
         except httpx.TransportError as error:
             return _problem_response(
                 503, f"the daemon does not reply: {error}", "start the daemon: sudo vswitchctl up"
             )
+        if response is None:
+            return Response()
         headers = _select_headers(response.headers, FORWARDED_RESPONSE_HEADERS)
         headers["Cache-Control"] = "no-store"
         return StreamingResponse(_stream_body(response), response.status_code, headers)
+
+    async def _send(self, forwarded: httpx.Request, request: Request) -> httpx.Response | None:
+        """Return the daemon's response, or None if the client leaves while it waits for a reading request.
+
+        Closing the connection lets the daemon stop a long request, such as a verification.
+        """
+        sending = asyncio.ensure_future(self._daemon.send(forwarded, stream=True))
+        if request.method != "GET":
+            return await sending
+        # The body has been read, so the only remaining message is the disconnect.
+        leaving = asyncio.ensure_future(request.receive())
+        try:
+            await asyncio.wait((sending, leaving), return_when=asyncio.FIRST_COMPLETED)
+            return sending.result() if sending.done() else None
+        finally:
+            sending.cancel()
+            leaving.cancel()
 
 
 async def _stream_body(answer: httpx.Response) -> AsyncIterator[bytes]:

@@ -1,23 +1,34 @@
 """The API route that verifies which endpoints of a topology can reach each other.
 
-The verification changes nothing but may take seconds, so the route can stream its progress.
+The verification changes nothing but may take seconds, so the route can stream its progress. It advances
+from one report of its progress to the next, and only while the client is connected.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
+from functools import partial
 from typing import Annotated, Literal
 
-from fastapi import Query
-from fastapi.responses import StreamingResponse
+import httpx
+from fastapi import Query, Request
+from fastapi.responses import Response, StreamingResponse
+from pydantic import TypeAdapter, ValidationError
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
+from vswitchctl.api.fan_out import PEER_REPLY_TIMEOUT, Peers
+from vswitchctl.api.host_proxy import LOCAL_HOST_ALIAS
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
+from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.cluster.api_errors import error_from_problem, error_from_response
+from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
-from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest, VerifyView
+from vswitchctl.model.views.verify import TRACES_PER_PACKET, VerifyProgress, VerifyRequest, VerifyView
 
 PROGRESS_SCHEMA = {
     "type": "object",
@@ -25,10 +36,13 @@ PROGRESS_SCHEMA = {
     "properties": {
         "done": {"type": "integer"},
         "total": {"type": "integer"},
+        "traces": {"type": "integer"},
         "result": {"anyOf": [{"$ref": "#/components/schemas/VerifyView"}, {"type": "null"}]},
     },
 }
 """The JSON schema of `VerifyProgress`, which is one line of the progress stream."""
+
+_LINE = TypeAdapter[VerifyProgress | Problem](VerifyProgress | Problem)
 
 router = noun_router("topologies", "/topologies")
 
@@ -57,7 +71,9 @@ Destination = Annotated[
         }
     },
 )
+@access(forwards=True)
 async def verify(
+    request: Request,
     name: str,
     host: HostDep,
     waiting: WaitingDep,
@@ -72,24 +88,63 @@ async def verify(
     ] = None,
     to: Destination = None,
     limit: Annotated[
-        int, Query(ge=1, description="The maximum number of packets to verify individually.")
+        int,
+        Query(
+            ge=1,
+            description=(
+                "The maximum number of packets to verify individually. The switches run at most "
+                f"{TRACES_PER_PACKET} times as many traces."
+            ),
+        ),
     ] = DEFAULT_TRACE_LIMIT,
     # The name `format` shadows a Python builtin, but it must match `?format=` in the URL.
     format: Annotated[Literal["json", "ndjson"], Query()] = "json",
-) -> StreamingResponse | VerifyView:
+) -> Response | VerifyView:
     """Compute the reachability matrix of a topology, and verify it with traces of the installed flows.
 
     Open vSwitch computes the traces. The hosts send no packets except their health probes. If tenant
-    isolation is violated, the result contains an example of the violation.
+    isolation is violated, the result contains an example of the violation. The verification stops if the
+    client disconnects.
     """
-    request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
-    progress = host.verification.verify(request)
-    first = await in_thread(waiting, lambda: next(iter(progress)))
+    peers: Peers = request.app.state.peers
+    named_host = request.query_params.get("host", LOCAL_HOST_ALIAS)
+    if named_host in (LOCAL_HOST_ALIAS, peers.host):
+        progress = host.verification.verify(VerifyRequest(topology=name, source=source, to=to, limit=limit))
+    else:
+        progress = _verify_on_host(peers, named_host, request)
+    update = await in_thread(waiting, partial(next, progress))
     if format == "ndjson":
-        return StreamingResponse(
-            _stream_progress(first, progress), media_type="application/x-ndjson", headers=UNCOMPRESSED_HEADERS
-        )
-    return await in_thread(waiting, lambda: _wait_for_result(first, progress))
+        lines = _stream_progress(update, progress)
+        return StreamingResponse(lines, media_type="application/x-ndjson", headers=UNCOMPRESSED_HEADERS)
+    while update.result is None:
+        if await request.is_disconnected():
+            return Response()
+        update = await in_thread(waiting, partial(next, progress))
+    return update.result
+
+
+def _verify_on_host(peers: Peers, host: str, request: Request) -> Iterator[VerifyProgress]:
+    """Yield the progress of a verification on another host, which stops when this generator is dropped.
+
+    The request always asks for a stream, because a thread that waits for a whole reply cannot be stopped.
+    """
+    query = tuple({**request.query_params, "format": "ndjson"}.items())
+    peer_request = PeerRequest(request.url.path, query, seconds=PEER_REPLY_TIMEOUT)
+    try:
+        with closing(peers.open(host, peer_request)) as response:
+            if response.is_error:
+                response.read()
+                raise error_from_response(response)
+            for line in response.iter_lines():
+                update = _LINE.validate_json(line)
+                if isinstance(update, Problem):
+                    raise error_from_problem(update)
+                yield update
+                if update.result is not None:
+                    return
+    except (httpx.HTTPError, ValidationError) as error:
+        raise Unreachable(f"cannot read the verification of host '{host}': {error}") from error
+    raise Unreachable(f"host '{host}' ended its reply before the verification had a result")
 
 
 def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterator[str]:
@@ -99,10 +154,3 @@ def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) 
             yield update.model_dump_json() + "\n"
     except VswitchctlError as error:
         yield problem_of(error).model_dump_json() + "\n"
-
-
-def _wait_for_result(last: VerifyProgress, progress: Iterator[VerifyProgress]) -> VerifyView:
-    for update in progress:
-        last = update
-    assert last.result is not None  # noqa: S101  # The last progress report contains the result.
-    return last.result

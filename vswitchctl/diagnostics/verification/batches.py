@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import TypeVar
 
@@ -11,64 +13,83 @@ from vswitchctl.errors import UserError
 MAX_CONCURRENT_TRACES = 256
 """At most this many packets are traced at the same time, on one connection to ovs-vswitchd."""
 
+RESERVE_PER_TRACE = 64
+"""A batch has one trace for this much of the remaining limit.
+
+Near the limit, the oldest traces can thus finish, whereas a full batch would leave all of them half done.
+"""
+
+_BRIDGE_HEADING = re.compile(r'bridge\("[^"]+"\)')
+
 R = TypeVar("R")
 
 TraceGenerator = Generator[Command, str, R]
 """A trace runs as a generator that yields commands, receives their output, and returns a result."""
 
 
-def trace_in_batches(
-    traces: Iterable[TraceGenerator[R]],
-    run_commands: Callable[[Sequence[Command]], list[str | UserError]],
-    on_error: Callable[[UserError], None],
-) -> Iterator[R | None]:
-    """Run packet traces concurrently, and send their ovs-vswitchd commands in batches.
+class Batches:
+    """A runner of traces that stops when their commands have cost `limit`.
 
-    Yield the result of each trace, or None for a trace that raised UserError.
+    A command costs 1 for each bridge that it passes, because Open vSwitch follows patch ports by itself, and
+    a flood then takes as long as a trace on every bridge. `used` counts the commands, and `ended` the traces
+    that have returned or raised UserError.
     """
-    waiting = iter(traces)
-    active: list[tuple[TraceGenerator[R], Command]] = []
-    has_more = True
-    while has_more or active:
-        while has_more and len(active) < MAX_CONCURRENT_TRACES:
-            trace = next(waiting, None)
-            has_more = trace is not None
-            if trace is not None:
-                yield from _start_trace(trace, active, on_error)
-        if not active:
-            break
-        answers = run_commands([command for _, command in active])
-        running = active
-        active = []
-        for (trace, _), answer in zip(running, answers, strict=True):
-            yield from _resume_trace(trace, answer, active, on_error)
+
+    def __init__(
+        self,
+        run_commands: Callable[[Sequence[Command]], list[str | UserError]],
+        on_error: Callable[[UserError], None],
+        limit: int,
+    ) -> None:
+        self._run_commands = run_commands
+        self._on_error = on_error
+        self._remaining = limit
+        self._active = deque[tuple[TraceGenerator[None], Command]]()
+        self.used = 0
+        self.ended = 0
+
+    def run(self, traces: Iterable[TraceGenerator[None]]) -> Iterator[None]:
+        """Run traces until they have ended or the limit is reached. Yield after each small step."""
+        waiting = iter(traces)
+        while self._remaining > 0:
+            affordable = max(1, self._remaining // RESERVE_PER_TRACE)
+            size = min(affordable, MAX_CONCURRENT_TRACES)
+            while len(self._active) < size and (trace := next(waiting, None)) is not None:
+                self._resume(trace, None)
+                yield
+            if not self._active:
+                return
+            yield from self._run_batch(min(size, len(self._active)))
+
+    def _run_batch(self, size: int) -> Iterator[None]:
+        batch = [self._active.popleft() for _ in range(size)]
+        younger = self._active
+        self._active = deque()
+        self.used += size
+        answers = self._run_commands([command for _, command in batch])
+        for (trace, _), answer in zip(batch, answers, strict=True):
+            self._remaining -= _cost(answer)
+            self._resume(trace, answer)
+            yield
+        self._active += younger
+
+    def _resume(self, trace: TraceGenerator[None], answer: str | UserError | None) -> None:
+        """Start a trace, or give it the answer to its command, and queue its next command."""
+        try:
+            if answer is None:
+                command = next(trace)
+            elif isinstance(answer, UserError):
+                command = trace.throw(answer)
+            else:
+                command = trace.send(answer)
+            self._active.append((trace, command))
+        except StopIteration:
+            self.ended += 1
+        except UserError as error:
+            self._on_error(error)
+            self.ended += 1
 
 
-def _start_trace(
-    trace: TraceGenerator[R],
-    active: list[tuple[TraceGenerator[R], Command]],
-    on_error: Callable[[UserError], None],
-) -> Iterator[R | None]:
-    try:
-        active.append((trace, next(trace)))
-    except StopIteration as end:
-        yield end.value
-    except UserError as error:
-        on_error(error)
-        yield None
-
-
-def _resume_trace(
-    trace: TraceGenerator[R],
-    answer: str | UserError,
-    active: list[tuple[TraceGenerator[R], Command]],
-    on_error: Callable[[UserError], None],
-) -> Iterator[R | None]:
-    try:
-        command = trace.throw(answer) if isinstance(answer, UserError) else trace.send(answer)
-        active.append((trace, command))
-    except StopIteration as end:
-        yield end.value
-    except UserError as error:
-        on_error(error)
-        yield None
+def _cost(answer: str | UserError) -> int:
+    bridges = () if isinstance(answer, UserError) else set(_BRIDGE_HEADING.findall(answer))
+    return max(1, len(bridges))

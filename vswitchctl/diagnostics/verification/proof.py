@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import IPv4Address
+from itertools import product
+from operator import itemgetter
 from typing import NamedTuple
 
 from vswitchctl.cluster.peers import Peers
@@ -15,11 +19,11 @@ from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.views import topology_view
 from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
-from vswitchctl.diagnostics.tracing.equal_paths import Hashes, trace_equal_paths
+from vswitchctl.diagnostics.tracing.equal_paths import Hashes
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import reply_destination_mac
-from vswitchctl.diagnostics.tracing.path import Command, TraceCutOff, Walker, reply_states
+from vswitchctl.diagnostics.tracing.path import TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge, describe_unfollowed
 from vswitchctl.diagnostics.tracing.walk import Walk
@@ -27,8 +31,9 @@ from vswitchctl.diagnostics.verification.assertions.check import stored_assertio
 from vswitchctl.diagnostics.verification.assertions.routers import router_models
 from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.assumptions import assumptions
-from vswitchctl.diagnostics.verification.batches import TraceGenerator, trace_in_batches
+from vswitchctl.diagnostics.verification.batches import Batches, TraceGenerator
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
+from vswitchctl.diagnostics.verification.coverage import Coverage
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
@@ -49,6 +54,7 @@ from vswitchctl.diagnostics.verification.packets import (
     packet_on,
     relayed_packet,
 )
+from vswitchctl.diagnostics.verification.path_choice import PathChoice, vary_single_paths
 from vswitchctl.diagnostics.verification.protections import site_protections
 from vswitchctl.diagnostics.verification.reasons import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.sample import (
@@ -60,7 +66,6 @@ from vswitchctl.diagnostics.verification.sample import (
 from vswitchctl.diagnostics.verification.unknowns import (
     controller_assumptions,
     find_unknowns,
-    older_host_assumptions,
 )
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -70,6 +75,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import (
+    TRACES_PER_PACKET,
     DifferenceView,
     ProofView,
     ProtectionView,
@@ -79,6 +85,7 @@ from vswitchctl.model.views.verify import (
     VerifyView,
 )
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
@@ -86,8 +93,8 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_cl
 from vswitchctl.topology.queries.traffic_classes import Way as Addressing
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
-PACKETS_PER_PROGRESS_REPORT = 200
-"""The verification reports its progress each time it has traced this many packets."""
+PROGRESS_INTERVAL = scaled(0.5)
+"""The seconds between two reports of the progress. The caller can stop a verification at each report."""
 
 MAX_UNPROVEN_REASONS = 20
 
@@ -106,6 +113,18 @@ class _TraceOutcome(NamedTuple):
     walk: Walk
     packet: SentPacket
     loss: Loss | None = None
+
+
+class _Check(NamedTuple):
+    """A packet to trace. `run` returns False if it finds a difference, and `kind` is a noun for the user."""
+
+    kind: str
+    run: Callable[[PathChoice], TraceGenerator[bool]]
+
+
+_PAIR = "packet"
+_FLOOD = "flood test"
+_NAT_PATH = "NAT path"
 
 
 class VerifyService:
@@ -143,8 +162,8 @@ class VerifyService:
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Verify a topology and yield progress reports. The last report contains the result.
 
-        Raise NotFound for an unknown name, and Unreachable if the local switch or the database does not
-        reply.
+        No work is done between two reports unless the caller asks for the next one. Raise NotFound for an
+        unknown name, and Unreachable if the local switch or the database does not reply.
         """
         last_pass = self._loop.snapshot().last_pass
         faults = SiteFaults(self._loop.host, self._health, self._peers)
@@ -162,9 +181,11 @@ class VerifyService:
         )
         sources = select_endpoints(expectations, request.source)
         targets = select_endpoints(expectations, request.to)
+        for _ in _at_intervals(_predict(expectations, [*sources, *targets])):
+            yield VerifyProgress(done=0, total=0)
         sample = choose_sample(expectations, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
-        proof = _Proof(hosts, switches, stored, expectations)
+        proof = _Proof(hosts, switches, stored, expectations, request.limit)
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, expectations, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
@@ -193,7 +214,6 @@ class VerifyService:
             assumptions=(
                 *assumptions(stored.topology, site.views),
                 *site.unread,
-                *older_host_assumptions(bridges),
                 *controller_assumptions(hosts.controlled_bridges),
             ),
             unknowns=tuple(unknowns),
@@ -203,7 +223,7 @@ class VerifyService:
             mirror_ports=tuple(sorted(proof.mirror_ports)),
             unresolved=tuple(sorted(proof.unresolved)),
         )
-        yield VerifyProgress(done=proof.done, total=proof.done, result=view)
+        yield proof.progress().model_copy(update={"result": view})
 
     def _local_bridges(self, stored: Stored, switches: Switches) -> list[BridgeView]:
         """Return the topology's bridges on this host. A stopped switch is reported by the traces."""
@@ -218,10 +238,15 @@ class _Proof:
     """One run of the `verify` command.
 
     The run traces each test packet, and checks that the packet does not leak to another tenant. The
-    `_verify_*` methods record their findings in the run, and return True only to mark that they have ended.
+    `_verify_*` methods record their findings in the run, and return False for a difference.
+
+    Each packet is first traced over one path, so that the limit goes to as many different packets as
+    possible. Those that have further equal paths are then traced again over all of them.
     """
 
-    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, expectations: Expectations) -> None:
+    def __init__(
+        self, hosts: Hosts, switches: Switches, stored: Stored, expectations: Expectations, limit: int
+    ) -> None:
         self._hosts = hosts
         self._switches = switches
         self._stored = stored
@@ -232,10 +257,16 @@ class _Proof:
         self._target_counts = Counter(entrance.entity for router in routers for entrance in router.entrances)
         self._senders: dict[str, Sender | UserError] = {}
         self._unproven: dict[str, int] = {}
-        self._command_count = 0
-        self._tested_count = 0
+        self._batches = Batches(switches.many, self._record_unproven, limit * TRACES_PER_PACKET)
+        self._coverage = Coverage(switches.names, stored.topology.name)
+        self._untraced = Counter[str]()
+        """The number of checks of each kind that have not ended."""
+        self._branching: list[_Check] = []
+        """The checks that have passed on one path, but have further ones."""
+        self._total = 0
+        self._is_limited = False
+        self._tested: set[SampledPacket] = set()
         self._incomplete_count = 0
-        self.done = 0
         self.outside: list[NatPath] = []
         self.differences: list[DifferenceView] = []
         self.isolation = Isolation(stored, expectations, self._judge)
@@ -245,28 +276,89 @@ class _Proof:
         self.unknowns: dict[str, UnknownView] = {}
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
-        traces = [self._counted(packet.source, self._verify_pair(packet)) for packet in sample.questions]
-        senders = [group[0].end for group in group_by_policy_and_bridge(self._expectations, sources)]
-        # The flooded frames are not part of the sample, so they count as none of its questions.
-        traces += [self._counted(end, self._verify_flooding(end), questions=0) for end in senders]
-        traces += [
-            self._noting_stopped_hosts(_pair_of(path), self._verify_nat_path(path))
-            for path in self._select_nat_paths(sources, targets)
-        ]
+        checks = self._list_checks(sample, sources, targets)
         self.isolation.begin(sources, targets)
-        if sample.is_thinned:
-            self._note_unknown(
-                "limit",
-                "the limit on the number of packets leaves some kinds of traffic untested",
-                "Raise --limit, or select fewer endpoints with --from and --to.",
-            )
-        total = len(traces)
-        yield VerifyProgress(done=0, total=total)
-        for _ in trace_in_batches(traces, self._run_commands, self._record_unproven):
-            self.done += 1
-            if self.done % PACKETS_PER_PROGRESS_REPORT == 0:
-                yield VerifyProgress(done=self.done, total=total)
+        self._coverage.endpoints.update(sources, targets)
+        self._untraced.update(check.kind for check in checks)
+        self._total = len(checks)
+        yield self.progress()
+        single_paths = vary_single_paths(self._switches.names.bridges)
+        yield from self._run_round(map(self._trace_one_path, checks, single_paths))
+        self._total += len(self._branching)
+        ended_before = self._batches.ended
+        yield from self._run_round(map(self._trace_all_paths, self._branching))
+        repeated = self._batches.ended - ended_before
+        self._note_left_out(sample, partly_traced=len(self._branching) - repeated)
+        self._total = self._batches.ended
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
+
+    def progress(self) -> VerifyProgress:
+        return VerifyProgress(done=self._batches.ended, total=self._total, traces=self._batches.used)
+
+    def _list_checks(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> list[_Check]:
+        """Return the checks with their kinds evenly mixed, because the limit may cut off the last ones."""
+        senders = [group[0].end for group in group_by_policy_and_bridge(self._expectations, sources)]
+        nat_paths = self._select_nat_paths(sources, targets)
+        by_kind = (
+            [_Check(_PAIR, partial(self._check_pair, packet)) for packet in sample.questions],
+            [_Check(_FLOOD, partial(self._check_flooding, end)) for end in senders],
+            [_Check(_NAT_PATH, partial(self._check_nat_path, path)) for path in nat_paths],
+        )
+        placed = []
+        for checks in by_kind:
+            placed += [(number / len(checks), check) for number, check in enumerate(checks)]
+        placed.sort(key=itemgetter(0))
+        return [check for _, check in placed]
+
+    def _run_round(self, traces: Iterable[TraceGenerator[None]]) -> Iterator[VerifyProgress]:
+        for _ in _at_intervals(self._batches.run(traces)):
+            yield self.progress()
+
+    def _trace_one_path(self, check: _Check, paths: PathChoice) -> TraceGenerator[None]:
+        try:
+            has_passed = yield from check.run(paths)
+        except UserError:  # The check is reported as unproven instead.
+            self._untraced[check.kind] -= 1
+            raise
+        self._untraced[check.kind] -= 1
+        if has_passed and paths.has_skipped_paths:
+            self._branching.append(check)
+
+    def _trace_all_paths(self, check: _Check) -> TraceGenerator[None]:
+        yield from check.run(PathChoice())
+
+    def _note_left_out(self, sample: Sample, partly_traced: int) -> None:
+        """Record what the limit has left out, unless the other packets of a sample stand for it."""
+        untraced = +self._untraced
+        if sample.is_thinned:
+            untraced[_PAIR] += sample.of - len(sample.questions)
+        parts = [counted(count, kind) for kind, count in untraced.items()]
+        if partly_traced:
+            parts.append(f"the further equal paths of {counted(partly_traced, 'traced packet')}")
+        if parts:
+            self._is_limited = True
+            reason = f"the limit leaves out {', and '.join(parts)}"
+            remedy = "Raise --limit, or select fewer endpoints with --from and --to."
+            self.unknowns[reason] = UnknownView(kind="limit", reason=reason, remedy=remedy)
+
+    def _check_pair(self, sampled: SampledPacket, paths: PathChoice) -> TraceGenerator[bool]:
+        trace = self._verify_packet(sampled, paths)
+        if self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic].reaches:
+            trace = self._noting_stopped_hosts((sampled.source, sampled.to), trace)
+        try:
+            has_passed = yield from self._counted(sampled.source, trace)
+        except UserError:
+            self._tested.discard(sampled)  # It may have passed on its first path.
+            raise
+        self._tested.add(sampled)
+        return has_passed
+
+    def _check_flooding(self, end: str, paths: PathChoice) -> TraceGenerator[bool]:
+        # The flooded frames are not part of the sample, so they count as none of its questions.
+        return self._counted(end, self._verify_flooding(end, paths), questions=0)
+
+    def _check_nat_path(self, path: NatPath, paths: PathChoice) -> TraceGenerator[bool]:
+        return self._noting_stopped_hosts(_pair_of(path), self._verify_nat_path(path, paths))
 
     def _select_nat_paths(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
@@ -284,7 +376,7 @@ class _Proof:
             )
         return self.outside[:MAX_OUTSIDE_PATHS]
 
-    def _verify_nat_path(self, path: NatPath) -> TraceGenerator[bool]:
+    def _verify_nat_path(self, path: NatPath, paths: PathChoice) -> TraceGenerator[bool]:
         """Trace a packet through NAT, and record any difference from the expected result.
 
         Raise UserError if the path is unpredictable because several hosts could act as the gateway.
@@ -314,8 +406,9 @@ class _Proof:
             }
             receivers = {*uplinks, *ends}
         size = min(self._endpoint_mtu(endpoint), self._mtus[outside_network])
-        walks = yield from self._follow(ingress, to=None, packet=packet)
+        walks = yield from self._follow(ingress, None, packet, paths)
         for walk in walks:
+            self._coverage.note(path.end, path.end, walk)
             arrivals = walk.reached.keys() & receivers
             losses = Losses(self._hosts, ingress, walk, size, ip_version=path.traffic.version)
             lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
@@ -326,7 +419,7 @@ class _Proof:
                 self.blocked.add(held.fault, *_pair_of(path))
             elif not arrivals or not _is_translated_correctly(walk, path, is_shared_lan=len(uplinks) > 1):
                 self.differences.append(self._describe_nat_difference(path, walk))
-                break
+                return False
         return True
 
     def _endpoint_mtu(self, endpoint: Sender) -> int:
@@ -368,18 +461,19 @@ class _Proof:
                 *lines[:MAX_UNPROVEN_REASONS],
                 f"{omitted} more reasons are not shown; to see them, select fewer sources with --from",
             ]
+        words = [sample.words] if sample.words else []
+        if sample.words or self._is_limited:
+            words.append(self._coverage.describe())
         return ProofView(
-            asked=self._tested_count,
+            asked=len(self._tested),
             of=sample.of,
-            traces=self._command_count,
+            traces=self._batches.used,
+            untraced_endpoints=tuple(sorted(self._coverage.endpoints)),
+            untraced_links=tuple(sorted(self._coverage.links)),
             beyond=self._incomplete_count,
-            sample=sample.words,
+            sample="; ".join(words),
             unproven=tuple(lines),
         )
-
-    def _run_commands(self, commands: Sequence[Command]) -> list[str | UserError]:
-        self._command_count += len(commands)
-        return self._switches.many(commands)
 
     def _note_unknown(self, kind: str, reason: str, remedy: str) -> None:
         """Record a reason why isolation is not proven. Further reasons beyond a limit would add nothing."""
@@ -421,25 +515,20 @@ class _Proof:
             raise sender
         return sender
 
-    def _verify_flooding(self, end: str) -> TraceGenerator[bool]:
+    def _verify_flooding(self, end: str, paths: PathChoice) -> TraceGenerator[bool]:
         """Trace the frames of an endpoint that a switch floods, so that a leak to another tenant shows."""
         source = self._locate_endpoint(end)
         host_error = None
         for packet in build_flooded_frames(source):
             try:
-                yield from self._follow(source, to=None, packet=packet)
+                yield from self._follow(source, None, packet, paths)
             except (HostUnavailable, TraceCutOff) as error:
                 host_error = error
         if host_error is not None:
             raise host_error
         return True
 
-    def _verify_pair(self, sampled: SampledPacket) -> TraceGenerator[bool]:
-        if self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic].reaches:
-            return self._noting_stopped_hosts((sampled.source, sampled.to), self._verify_packet(sampled))
-        return self._verify_packet(sampled)
-
-    def _verify_packet(self, sampled: SampledPacket) -> TraceGenerator[bool]:
+    def _verify_packet(self, sampled: SampledPacket, paths: PathChoice) -> TraceGenerator[bool]:
         """Trace a sampled packet, and record a difference from the expected verdict or a fault on its path.
 
         `traffic.way` is empty if the packet goes between the primary addresses of the two endpoints. A
@@ -457,30 +546,36 @@ class _Proof:
                 # Also try the direct path, so that a leak on it is recorded.
                 packet = first_packet(traffic, source, to, to.mac)
                 yield from self._trace_round_trip(
-                    source, to, packet, expected=False, one_way=True, addressing=traffic.way
+                    source, to, packet, paths, expected=False, one_way=True, addressing=traffic.way
                 )
             packet, way = self._build_predicted_packet(source, to, traffic)
-            outcome = yield from self._trace_through_host(source, to, packet, way, verdict.reaches)
+            outcome = yield from self._trace_through_host(source, to, packet, paths, way, verdict.reaches)
         elif traffic.way:
             packet, _ = self._build_predicted_packet(source, to, traffic)
             one_way = traffic.way is Addressing.OTHER_ADDRESS
             outcome = yield from self._trace_round_trip(
-                source, to, packet, expected=verdict.reaches, one_way=one_way, addressing=traffic.way
+                source, to, packet, paths, expected=verdict.reaches, one_way=one_way, addressing=traffic.way
             )
         else:
             one_way = is_apart(verdict) or not traffic.version
             for mac in macs(self._expectations, source, to, traffic, verdict):
                 packet = first_packet(traffic, source, to, mac)
                 outcome = yield from self._trace_round_trip(
-                    source, to, packet, expected=verdict.reaches, one_way=one_way, addressing=traffic.way
+                    source,
+                    to,
+                    packet,
+                    paths,
+                    expected=verdict.reaches,
+                    one_way=one_way,
+                    addressing=traffic.way,
                 )
                 if outcome.delivered:
                     break
-        self._tested_count += 1
         if outcome is not None and verdict.reaches and outcome.loss is not None:
             self.blocked.add(outcome.loss.fault, sampled.source, sampled.to)
         elif outcome is not None and outcome.delivered != verdict.reaches:
             self.differences.append(self._describe_difference(sampled, outcome))
+            return False
         return True
 
     def _build_predicted_packet(self, source: Sender, to: Sender, traffic: Traffic) -> tuple[SentPacket, Way]:
@@ -502,7 +597,7 @@ class _Proof:
             )
 
     def _trace_through_host(
-        self, source: Sender, to: Sender, packet: SentPacket, way: Way, expected: bool
+        self, source: Sender, to: Sender, packet: SentPacket, paths: PathChoice, way: Way, expected: bool
     ) -> TraceGenerator[_TraceOutcome]:
         """Trace a connection to the exit host, and again from there to the receiver."""
         topology = self._stored.topology
@@ -510,13 +605,13 @@ class _Proof:
             self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks
         )
         first = yield from self._trace_round_trip(
-            source, exit_uplink, packet, expected=expected, one_way=False, addressing=Addressing.NAT
+            source, exit_uplink, packet, paths, expected=expected, one_way=False, addressing=Addressing.NAT
         )
         if not first.delivered:
             return first
         inward = relayed_packet(packet, way, topology)
         second = yield from self._trace_round_trip(
-            entry_uplink, to, inward, expected=expected, one_way=False, addressing=Addressing.NAT
+            entry_uplink, to, inward, paths, expected=expected, one_way=False, addressing=Addressing.NAT
         )
         return second._replace(loss=first.loss or second.loss)
 
@@ -528,12 +623,13 @@ class _Proof:
         source: Sender,
         to: Sender,
         packet: SentPacket,
+        paths: PathChoice,
         *,
         expected: bool,
         one_way: bool,
         addressing: Addressing,
     ) -> TraceGenerator[_TraceOutcome]:
-        forth = yield from self._trace_direction(source, to, packet, expected)
+        forth = yield from self._trace_direction(source, to, packet, paths, expected)
         if not forth.delivered or one_way:
             return forth
         arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
@@ -550,14 +646,22 @@ class _Proof:
             is_direct = addressing == Addressing.DIRECT
             by_gateway = is_direct and self._expectations.by_gateway(to.end, source.end, version)
             answer = packet.build_reply(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
-        reply = yield from self._trace_direction(to, source, answer, expected, forth.walk)
+        reply = yield from self._trace_direction(to, source, answer, paths, expected, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
     def _trace_direction(
-        self, source: Sender, to: Sender, packet: SentPacket, expected: bool, request: Walk | None = None
+        self,
+        source: Sender,
+        to: Sender,
+        packet: SentPacket,
+        paths: PathChoice,
+        expected: bool,
+        request: Walk | None = None,
     ) -> TraceGenerator[_TraceOutcome]:
         """Return the outcome on the worst equal path. `expected` is true if the packet must arrive."""
-        walks = yield from self._follow(source, to.end, packet, request)
+        walks = yield from self._follow(source, to.end, packet, paths, request)
+        for walk in walks:
+            self._coverage.note(source.end, to.end, walk)
         outcomes = [self._judge_walk(source, to, packet, walk) for walk in walks]
         wrong = [outcome for outcome in outcomes if outcome.delivered != expected]
         unexplained = [outcome for outcome in wrong if outcome.loss is None]
@@ -588,9 +692,14 @@ class _Proof:
         )
 
     def _follow(
-        self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
+        self,
+        source: Sender,
+        to: str | None,
+        packet: SentPacket,
+        paths: PathChoice,
+        request: Walk | None = None,
     ) -> TraceGenerator[list[Walk]]:
-        """Trace a packet and all of its copies through the network, on each of the equal paths.
+        """Trace a packet and all of its copies through the network, on the chosen equal paths.
 
         If the packet is a reply, the argument `request` must be the trace of the request. Raise
         HostUnavailable if a host cannot be queried, and TraceCutOff if the packet cannot be followed.
@@ -620,7 +729,7 @@ class _Proof:
                 endpoints_only=True,
             )
 
-        walks = yield from trace_equal_paths(create_walker, source.bridge, source.port)
+        walks = yield from paths.trace(create_walker, source.bridge, source.port)
         for walk in walks:
             self.unresolved.update(walk.unresolved)
             self.mirror_ports.update(walk.mirror_ports.values())
@@ -673,6 +782,23 @@ class _Proof:
                 if walk.steps[number].priority is not None and self._judge.owner(walk.steps[number]) is None:
                     return number
         return None
+
+
+def _predict(expectations: Expectations, ends: Iterable[str]) -> Iterator[None]:
+    """Compute the verdicts between the classes of some endpoints in advance, and yield after each pair."""
+    classes = sorted({expectations.class_of[end] for end in ends})
+    for source, to in product(classes, repeat=2):
+        expectations.of_classes(source, to)
+        yield
+
+
+def _at_intervals(steps: Iterable[None]) -> Iterator[None]:
+    """Run the steps of some work, and yield whenever it is time to report the progress."""
+    report_at = time.monotonic() + PROGRESS_INTERVAL
+    for _ in steps:
+        if time.monotonic() >= report_at:
+            yield
+            report_at = time.monotonic() + PROGRESS_INTERVAL
 
 
 def _deciding_step(outcome: _TraceOutcome) -> int | None:

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.foreign_flows import foreign_flow_remedy
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import AssumptionView, UnknownView
 from vswitchctl.text.plurals import counted
@@ -66,19 +65,5 @@ def controller_assumptions(bridges: Iterable[str]) -> Iterator[AssumptionView]:
             text=(
                 "The controllers of these bridges are trusted, because they can change the tracked "
                 f"connections of all tenants on their hosts: {list_some(names)}."
-            ),
-        )
-
-
-def older_host_assumptions(bridges: Iterable[BridgeView]) -> Iterator[AssumptionView]:
-    """Yield an assumption for each host whose release reports neither groups nor apps."""
-    hosts = {bridge.host for bridge in bridges if bridge.foreign_groups is None and not bridge.read_error}
-    for host in sorted(hosts):
-        yield AssumptionView(
-            kind="older-host",
-            entities=(Section.HOSTS.id(host),),
-            text=(
-                f"Host '{host}' is assumed to have no OpenFlow groups, no third-party apps and no foreign "
-                "flows among its learned flows, because its release does not report them."
             ),
         )

@@ -11,6 +11,12 @@ from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.model.views.trace import FaultView, Hop
 
+TRACES_PER_PACKET = 6
+"""`vswitchctl verify` sends at most this many trace commands for each packet of its limit.
+
+A packet and its reply need two on one bridge, and about six if both endpoints have ACLs.
+"""
+
 
 class TrafficView(View):
     """A class of traffic: packets that all rules of the topology treat in the same way.
@@ -309,6 +315,12 @@ class ProofView(View):
         "",
         description="A description of how the sample was chosen, if only a sample of the packets was traced.",
     )
+    untraced_endpoints: tuple[str, ...] = Field(
+        (), description="The selected endpoints from or to which no unicast packet was traced."
+    )
+    untraced_links: tuple[str, ...] = Field(
+        (), description="The links between Open vSwitch bridges over which no unicast packet was traced."
+    )
     unproven: tuple[str, ...] = Field(
         (), description="The checks that could not be run, each with the reason."
     )
@@ -426,11 +438,14 @@ class VerifyView(View):
 class VerifyProgress(View):
     """The progress of a verification.
 
-    `done` and `total` count packets. The last progress report contains the result.
+    `done` and `total` count packets, and `traces` counts the commands to ovs-vswitchd. `total` is 0 until the
+    packets are chosen, and grows if some are traced again over further equal paths. The last progress report
+    contains the result.
     """
 
     done: int
     total: int
+    traces: int = 0
     result: VerifyView | None = None
 
 

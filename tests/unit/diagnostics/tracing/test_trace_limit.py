@@ -10,8 +10,9 @@ from tests.support.samples.separate_acls import lan
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import Walker
-from vswitchctl.diagnostics.verification.batches import trace_in_batches
+from vswitchctl.diagnostics.verification.batches import Batches
 from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.path_choice import PathChoice
 from vswitchctl.diagnostics.verification.proof import _Proof
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
@@ -38,10 +39,14 @@ def test_a_flood_to_thousands_of_ports_is_traced_whole() -> None:
 
 def test_a_loop_does_not_prove_isolation() -> None:
     matrix = Expectations(lan())
-    proof = _Proof(Mock(), Mock(names=HostNames({}, {}, {}, {})), Stored(lan(), 1, {}), matrix)
-    trace = proof._counted("a:i", proof._follow(Mock(end="a:i", bridge="br", port=1), None, Packet({})))
+    proof = _Proof(Mock(), Mock(names=HostNames({}, {}, {}, {})), Stored(lan(), 1, {}), matrix, 1)
+    trace = proof._counted(
+        "a:i", proof._follow(Mock(end="a:i", bridge="br", port=1), None, Packet({}), PathChoice())
+    )
     errors: list[Exception] = []
-    assert list(trace_in_batches([trace], lambda _: ["1"], errors.append)) == [None]
+    batches = Batches(lambda _: ["1"], errors.append, limit=1000)
+    list(batches.run([trace]))
+    assert batches.ended == 1
     assert "forwarding loop" in str(errors[0])
     isolation = proof.isolation._view(matrix.endpoints["a:i"].tenant, "other", 0)
     assert (isolation.status, isolation.lost) == ("unproven", 1)

@@ -4,27 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.diagnostics.verification.unknowns import find_unknowns, older_host_assumptions
+from vswitchctl.diagnostics.verification.unknowns import find_unknowns
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.pipeline.cookies import MAGIC
 from vswitchctl.pipeline.tables import BOND, CLASSIFY, PUNT
 from vswitchctl.pipeline.trace_text import TraceStep, find_unknown_action, parse_trace
 
-OLDER_REPLY = {"host": "hv2", "name": "br", "kind": "bridge", "topology": "t", "status": "in-sync"}
+REPLY = {"host": "hv2", "name": "br", "kind": "bridge", "topology": "t", "status": "in-sync"}
 
 
 def test_a_bridge_that_cannot_be_read_is_unknown() -> None:
-    bridge = BridgeView.model_validate(OLDER_REPLY | {"read_error": "it is silent"})
+    bridge = BridgeView.model_validate(REPLY | {"read_error": "it is silent"})
     assert [unknown.kind for unknown in find_unknowns(bridge)] == ["unread-bridge"]
-    assert not list(older_host_assumptions([bridge]))
 
 
-def test_an_older_host_reports_its_foreign_flows_and_the_rest_is_assumed() -> None:
-    bridge = BridgeView.model_validate(OLDER_REPLY | {"foreign_flows": 2})
+def test_foreign_flows_are_unknown() -> None:
+    bridge = BridgeView.model_validate(REPLY | {"foreign_flows": 2})
     (unknown,) = find_unknowns(bridge)
     assert unknown.reason == "bridge br of host hv2 has 2 flows that vswitchctl did not install"
-    assert [assumption.entities for assumption in older_host_assumptions([bridge])] == [("hosts/hv2",)]
-    assert not list(older_host_assumptions([bridge.model_copy(update={"foreign_groups": 0})]))
 
 
 @pytest.mark.parametrize(
