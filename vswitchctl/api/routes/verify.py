@@ -6,7 +6,7 @@ from one report of its progress to the next, and only while the client is connec
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing
 from functools import partial
 from typing import Annotated, Literal
@@ -15,6 +15,7 @@ import httpx
 from fastapi import Query, Request
 from fastapi.responses import Response, StreamingResponse
 from pydantic import TypeAdapter, ValidationError
+from starlette.background import BackgroundTask
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import PEER_REPLY_TIMEOUT, Peers
@@ -112,10 +113,15 @@ async def verify(
         progress = host.verification.verify(VerifyRequest(topology=name, source=source, to=to, limit=limit))
     else:
         progress = _verify_on_host(peers, named_host, request)
-    update = await in_thread(waiting, partial(next, progress))
+    update: VerifyProgress = await in_thread(waiting, partial(next, progress))
     if format == "ndjson":
         lines = _stream_progress(update, progress)
-        return StreamingResponse(lines, media_type="application/x-ndjson", headers=UNCOMPRESSED_HEADERS)
+        return StreamingResponse(
+            lines,
+            media_type="application/x-ndjson",
+            headers=UNCOMPRESSED_HEADERS,
+            background=BackgroundTask(lines.close),  # This also runs if the client has left.
+        )
     while update.result is None:
         if await request.is_disconnected():
             return Response()
@@ -147,7 +153,7 @@ def _verify_on_host(peers: Peers, host: str, request: Request) -> Iterator[Verif
     raise Unreachable(f"host '{host}' ended its reply before the verification had a result")
 
 
-def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterator[str]:
+def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Generator[str]:
     yield first.model_dump_json() + "\n"
     try:
         for update in progress:

@@ -337,7 +337,9 @@ class _Proof:
             parts.append(f"the further equal paths of {counted(partly_traced, 'traced packet')}")
         if parts:
             self._is_limited = True
-            reason = f"the limit leaves out {', and '.join(parts)}"
+            *others, last = parts
+            listed = f"{', '.join(others)} and {last}" if others else last
+            reason = f"the limit leaves out {listed}"
             remedy = "Raise --limit, or select fewer endpoints with --from and --to."
             self.unknowns[reason] = UnknownView(kind="limit", reason=reason, remedy=remedy)
 
@@ -545,29 +547,21 @@ class _Proof:
             if not traffic.way:
                 # Also try the direct path, so that a leak on it is recorded.
                 packet = first_packet(traffic, source, to, to.mac)
-                yield from self._trace_round_trip(
-                    source, to, packet, paths, expected=False, one_way=True, addressing=traffic.way
-                )
+                yield from self._trace_round_trip(source, to, packet, paths, expected=False, one_way=True)
             packet, way = self._build_predicted_packet(source, to, traffic)
             outcome = yield from self._trace_through_host(source, to, packet, paths, way, verdict.reaches)
         elif traffic.way:
             packet, _ = self._build_predicted_packet(source, to, traffic)
             one_way = traffic.way is Addressing.OTHER_ADDRESS
             outcome = yield from self._trace_round_trip(
-                source, to, packet, paths, expected=verdict.reaches, one_way=one_way, addressing=traffic.way
+                source, to, packet, paths, expected=verdict.reaches, one_way=one_way
             )
         else:
             one_way = is_apart(verdict) or not traffic.version
             for mac in macs(self._expectations, source, to, traffic, verdict):
                 packet = first_packet(traffic, source, to, mac)
                 outcome = yield from self._trace_round_trip(
-                    source,
-                    to,
-                    packet,
-                    paths,
-                    expected=verdict.reaches,
-                    one_way=one_way,
-                    addressing=traffic.way,
+                    source, to, packet, paths, expected=verdict.reaches, one_way=one_way
                 )
                 if outcome.delivered:
                     break
@@ -605,13 +599,13 @@ class _Proof:
             self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks
         )
         first = yield from self._trace_round_trip(
-            source, exit_uplink, packet, paths, expected=expected, one_way=False, addressing=Addressing.NAT
+            source, exit_uplink, packet, paths, expected=expected, one_way=False
         )
         if not first.delivered:
             return first
         inward = relayed_packet(packet, way, topology)
         second = yield from self._trace_round_trip(
-            entry_uplink, to, inward, paths, expected=expected, one_way=False, addressing=Addressing.NAT
+            entry_uplink, to, inward, paths, expected=expected, one_way=False
         )
         return second._replace(loss=first.loss or second.loss)
 
@@ -627,25 +621,19 @@ class _Proof:
         *,
         expected: bool,
         one_way: bool,
-        addressing: Addressing,
     ) -> TraceGenerator[_TraceOutcome]:
         forth = yield from self._trace_direction(source, to, packet, paths, expected)
         if not forth.delivered or one_way:
             return forth
         arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-        if (
-            not source.is_endpoint or not to.is_endpoint
-        ):  # One side is an uplink, so the reply passes the gateway.
+        if not source.is_endpoint or not to.is_endpoint:
+            # One side is an uplink, so the reply passes the gateway.
             answer = arrived.build_reply(to, to.topology.gateway_mac(to.network))
-        elif forth.walk.translations:  # If NAT changed the request, reply to the translated address.
-            answer = arrived.build_reply(
-                to, reply_destination_mac(to, arrived.fields["nw_src"], source, arrived)
-            )
         else:
-            version = packet.ip_version
-            is_direct = addressing == Addressing.DIRECT
-            by_gateway = is_direct and self._expectations.by_gateway(to.end, source.end, version)
-            answer = packet.build_reply(to, to.topology.gateway_mac(to.network) if by_gateway else source.mac)
+            # If NAT has changed the request, the reply goes to the translated address.
+            request = arrived if forth.walk.translations else packet
+            client_address, _ = request.addresses
+            answer = request.build_reply(to, reply_destination_mac(to, client_address, source, request))
         reply = yield from self._trace_direction(to, source, answer, paths, expected, forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
