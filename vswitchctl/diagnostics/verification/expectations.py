@@ -154,11 +154,6 @@ class Expectations:
     def pairs(self) -> Iterator[tuple[str, str]]:
         return ((a.end, b.end) for a, b in product(self.endpoints.values(), repeat=2) if a.node != b.node)
 
-    def by_gateway(self, source: str, to: str, version: int) -> bool:
-        """Check whether the source uses its network's gateway as the next hop to the destination."""
-        via_gateway = self.endpoints[source].party.routes.by_gateway
-        return bool(via_gateway & self.endpoints[to].primary & VERSIONS[version])
-
 
 def _list_endpoints(site: Site) -> Iterator[Endpoint]:
     topology = site.topology
