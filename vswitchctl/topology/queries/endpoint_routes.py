@@ -55,7 +55,12 @@ def declared_routes(topology: Topology, end: str) -> list[EndpointRoute]:
     """
     node, name = _locate(topology, end)
     if not isinstance(node, Vm):
-        return [*_connected_routes(node), *installed_routes(topology, node)]
+        routes = [*_connected_routes(node), *installed_routes(topology, node)]
+        advertised = list(_advertised_routes(topology, node))
+        # Another program may ignore advertisements, and Linux chooses freely among several routers.
+        if len(advertised) == 1 and not node.external:
+            routes += advertised
+        return routes
     routes = [*_connected_routes(node), *_guest_routes(topology, node)]
     return sorted(routes, key=lambda route: route.interface != name)
 
@@ -133,25 +138,31 @@ def _likely_routes(
 ) -> Iterator[EndpointRoute]:
     """Yield the routes that an interface probably gets from elsewhere, on which no assertion may rely.
 
-    A guest configures itself, as does whoever gives an address to an interface that has none in the file.
+    A guest configures itself, and so does a program that gives an interface its only address.
     """
-    network_name = node.interfaces[name].network
-    network = topology.networks[network_name]
+    network = topology.networks[node.interfaces[name].network]
     has_address = _has_address(node, name, version)
     if not has_address:
         subnets = [text for text in network.subnets if ip_network(text).version == version]
         yield from (EndpointRoute(name, text) for text in subnets or [_DEFAULT[version]])
-    is_advertised = (
-        version == 6
-        and network.dhcp is not None
-        and network_name in router_of(topology)
-        and has_default_route(network, None)
-    )
-    # Linux ignores router advertisements where it forwards packets, which a `tun` node does.
-    accepts_advertisements = has_own_namespace(node) and not isinstance(node, Tun)
-    if isinstance(node, Vm) or not has_address or (is_advertised and accepts_advertisements):
+    if isinstance(node, Vm) or not has_address:
         gateways = [gateway for gateway in routed_subnets(network).values() if gateway.version == version]
         yield from (EndpointRoute(name, _DEFAULT[version], str(gateway)) for gateway in gateways)
+    else:
+        yield from (route for route in _advertised_routes(topology, node) if route.interface == name)
+
+
+def _advertised_routes(topology: Topology, node: Namespace) -> Iterator[EndpointRoute]:
+    """Yield the IPv6 default route that router advertisements offer to each interface of a namespace."""
+    # Linux ignores router advertisements where it forwards packets, which a `tun` node does.
+    if not has_own_namespace(node) or isinstance(node, Tun):
+        return
+    for name, interface in node.interfaces.items():
+        network = topology.networks[interface.network]
+        is_routed = interface.network in router_of(topology)
+        gateways = [gateway for gateway in routed_subnets(network).values() if gateway.version == 6]
+        if is_routed and gateways and network.dhcp is not None and has_default_route(network, None):
+            yield EndpointRoute(name, _DEFAULT[6], str(gateways[0]))
 
 
 def _has_address(node: EndpointNode, name: str, version: int) -> bool:

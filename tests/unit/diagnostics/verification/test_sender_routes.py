@@ -56,3 +56,23 @@ def test_a_packet_from_a_trunk_begins_in_the_vlan_of_its_sender(address: str, ta
     fields = first_packet(TraceRequest(source="rack", to="db1"), {"nw_src": address}, trunk, server).fields
     assert fields["dl_vlan"] == tag
     assert fields["dl_dst"] == (stored.topology.gateway_mac("web") if tag == "10" else server.mac)
+
+
+@pytest.mark.parametrize(("dhcp", "status"), [("true", "holds"), ("false", "broken")])
+def test_an_advertised_route_replaces_a_missing_default_route(dhcp: str, status: str) -> None:
+    text = """
+    name: t
+    networks:
+      web: {subnets: "fd00:1::/64", gateway: "fd00:1::1", dhcp: DHCP}
+      db: {subnets: "fd00:2::/64", gateway: "fd00:2::1"}
+    routers: {edge: {networks: [web, db]}}
+    nodes:
+      br0: {kind: bridge}
+      db1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: db, ip: "fd00:2::9/64"}}}
+      web1:
+        {kind: namespace, bridge: br0, default_route: false,
+         interfaces: {eth0: {network: web, ip: "fd00:1::9/64"}}}
+    expect: {always: {from: {interface: "web1:eth0"}, to: {network: db}}}
+    """
+    topology = load_text(text.replace("DHCP", dhcp)).require()
+    assert [outcome.status for outcome in decide_assertions(topology).values()] == [status]
