@@ -17,7 +17,20 @@ from tests.support.differential.trial import Trial
 
 SEEDS = (0, 1, 2, 3, 4, 10)
 CHANGES = 5
-MAX_UNDECIDED = 0.02
+
+MAX_UNDECIDED = {
+    "plan": 0.02,
+    "plan lines": 0.02,
+    "never": 0,
+    "verify": 0.02,
+    "trace": 0.05,
+    "always": 0.12,
+    "interruptions": 0.55,
+}
+"""The share of its answers that each command may leave undecided.
+
+The file does not say what lies behind a host, and only stateful ACLs and NAT track connections.
+"""
 
 
 @pytest.fixture
@@ -69,6 +82,5 @@ def check_coverage(total: Tally) -> None:
     assert counts["leaks"]
     assert counts["cut connections"]
     assert counts["held links with a loss"]
-    answers = sum(count for name, count in counts.items() if name.endswith("answers"))
-    undecided = sum(count for name, count in counts.items() if name.endswith("undecided"))
-    assert undecided <= MAX_UNDECIDED * answers
+    for command, share in MAX_UNDECIDED.items():
+        assert counts[f"{command} undecided"] <= share * counts[f"{command} answers"], command

@@ -23,7 +23,7 @@ _QUIET_ROUNDS = 2
 _MAX_ROUNDS = 12
 
 _SOURCE_PORTS = range(40000, 61000)
-"""The lower ephemeral ports are left to the other modules."""
+"""The other modules use the ports below and above these."""
 
 _BALANCED_ATTEMPTS = 7
 """In at least three rounds, so many attempts miss one of two targets only once in a million times."""
@@ -90,7 +90,7 @@ def find_balanced(document: Document, packets: Iterable[Packet]) -> set[Packet]:
     return balanced
 
 
-def take_source_port(place: Place) -> int:
+def _take_source_port(place: Place) -> int:
     """Return a port for which no old connection exists."""
     _attempts[place] += 1
     return _SOURCE_PORTS[_attempts[place] % len(_SOURCE_PORTS)]
@@ -117,7 +117,7 @@ def probe(
                 pending += [packet] * _BALANCED_ATTEMPTS
         known = _count_fates(probed)
         with Sockets() as sockets:
-            _Round(sockets, protocol, probed).send(list_places(document), pending, take_source_port)
+            _Round(sockets, protocol, probed).send(list_places(document), pending, _take_source_port)
         quiet_rounds = 0 if _count_fates(probed) > known else quiet_rounds + 1
         if quiet_rounds >= _QUIET_ROUNDS:
             waiting = list_waiting(probed.fates)

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import product
 
 from tests.support.differential.changes import Change
 from tests.support.differential.draft import Document
-from tests.support.differential.layout import INTERNET, find_network, is_primary
+from tests.support.differential.layout import INTERNET, Place, find_network, is_primary
 from tests.support.differential.plan_sets import is_beyond_plan
 from tests.support.differential.tally import Tally
+
+
+def _list_networks(place: Place, *documents: Document) -> set[str]:
+    """Return the networks under which a plan may list an endpoint, which the change may move."""
+    if place.is_outside:
+        return {"outside"}
+    return {find_network(one, place.namespace) for one in documents if place.namespace in one["nodes"]}
 
 
 def judge_plan_lines(
@@ -22,10 +30,8 @@ def judge_plan_lines(
         is_shown = bool(shown)
         is_between_primary = all(is_primary(document, end) for end in ends)
         if is_between_primary and any(end.namespace == INTERNET for end in ends):
-            networks = [
-                "outside" if end.is_outside else find_network(document, end.namespace) for end in ends
-            ]
-            is_shown = (change.gained, *networks) in shown
+            pairs = product(*(_list_networks(end, old, new) for end in ends))
+            is_shown = any((change.gained, *pair) in shown for pair in pairs)
         if not is_shown and is_beyond_plan(declared, document, change):
             tally.leave_undecided("plan lines")
         else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from itertools import cycle
 from random import Random
 
 import httpx
@@ -26,9 +27,11 @@ from tests.support.differential.packets import (
     Probed,
     find_balanced,
     send_once,
-    take_source_port,
 )
 from tests.support.differential.tally import Tally
+
+_SOURCE_PORTS = cycle(range(61000, 65000))
+"""No other sender uses the same port, so source NAT keeps it."""
 
 _ATTEMPTS = 3
 _CHANGED_TRACES = 4
@@ -90,7 +93,7 @@ def judge_traces(
         if packet in balanced and packet in probed.fates:
             response, real = _trace_and_send(http, document, protocol, packet)
         else:
-            response = _trace(http, document, protocol, packet, take_source_port(packet.source))
+            response = _trace(http, document, protocol, packet, next(_SOURCE_PORTS))
             real = probed
         _judge_trace(response, document, protocol, packet, real, tally)
 
@@ -112,7 +115,7 @@ def _trace_and_send(
     If an answer is missing, the next attempt takes a new port, because NAT may change one that it has seen.
     """
     for _ in range(_ATTEMPTS):
-        source_port = take_source_port(packet.source)
+        source_port = next(_SOURCE_PORTS)
         response = _trace(http, document, protocol, packet, source_port)
         real = send_once(document, protocol, packet, source_port)
         if real.fates or not response.json().get("delivered"):
