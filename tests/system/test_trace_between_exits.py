@@ -19,7 +19,7 @@ routers:
   first: {{networks: office, through_host: true}}
   second: {{networks: web, through_host: true, floating: {{{ROUTED}: server}}}}
 acls:
-  deaf: [{{direction: in, action: deny}}, {{direction: out, action: allow, stateful: false}}]
+  deaf: [{{direction: in, action: deny, stateful: false}}, {{direction: out, action: allow, stateful: false}}]
 nodes:
   br-a: {{kind: bridge}}
   server: {{kind: namespace, bridge: br-a, interfaces: {{eth0: {{network: web, ip: 10.2.0.11/24}}}}}}

@@ -155,6 +155,21 @@ def test_a_next_hop_is_reached_if_only_another_router_declares_its_mac_address(c
     connect(two_tenants(on_wan(0, 11), blue, DENY_SSH), CLIENTS[0], set(PORTS))
 
 
+def test_the_reply_to_an_untracked_request_is_lost_at_a_stateful_rule(stack, connect) -> None:
+    rules = [
+        {"direction": "in", "action": "allow", "stateful": False},
+        {"direction": "out", "action": "allow"},
+    ]
+    connect(
+        two_tenants(on_wan(0, 11), on_wan(0, 12, floating={"198.51.100.9": "b"}), rules),
+        "198.51.100.9",
+        set(),
+    )
+    assert "invalid" in stack.json("trace", "a", "198.51.100.9", "--tcp", "23", code=2)["sentence"]
+    assert stack.json("trace", "a", "198.51.100.9", "--udp", "23")["delivered"]
+    assert not stack.json("verify", "two")["differences"]
+
+
 def test_a_forward_is_verified_if_only_a_part_of_its_range_is_open(stack, connect) -> None:
     rules = [{"direction": "in", "action": "allow", "protocol": "tcp", "ports": [22]}]
     blue = on_wan(0, 12, forwards=[{"port": "20-25", "to": "b"}])

@@ -38,6 +38,7 @@ from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved
 from vswitchctl.diagnostics.tracing.walk import Choice, ConntrackLookup, Crossing, Exit, Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.feature import load_hooks
+from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP
 from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline import cookies
@@ -104,6 +105,12 @@ _HASHED = 1 << 16
 VID_PRESENT = 0x1000
 """This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
+_WITH_INVALID_REPLIES = frozenset(str(number) for number in (TCP, ICMP, ICMPV6))
+"""Without an entry, conntrack takes a reply of these protocols for invalid, and any other for a first packet.
+
+See `tcp_valid_new` in lib/conntrack-tcp.c and `icmp4_valid_new` in lib/conntrack-icmp.c of Open vSwitch.
+"""
+
 
 ZoneStates = Mapping[int, tuple[str, int]]
 """`ZoneStates` maps a conntrack zone to the ct_state and the ct_mark that a packet has there."""
@@ -112,9 +119,11 @@ ZoneStates = Mapping[int, tuple[str, int]]
 def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
     """Predict how conntrack will classify the reply to a traced packet.
 
-    The result has the reply's ct_state and ct_mark for each conntrack zone that tracks the connection.
+    The result has the reply's ct_state and ct_mark for each conntrack zone that the packet has passed. If
+    the packet has left no entry there, the state is UNTRACKED.
     """
-    states = dict.fromkeys(walk.commits, (REPLY, 0))
+    states = {lookup.zone: (UNTRACKED, 0) for lookup in walk.asked}
+    states |= dict.fromkeys(walk.commits, (REPLY, 0))
     for lookup in walk.asked:
         is_committed = lookup.zone in walk.commits
         if is_committed or lookup.state in (ESTABLISHED, REPLY):
@@ -523,7 +532,9 @@ class Walker:
         if connection is None:
             return ConntrackLookup(zone, UNTRACKED, 0, known=False)
         if zone in self._zone_states:
-            return ConntrackLookup(zone, *self._zone_states[zone], known=False)
+            state, mark = self._zone_states[zone]
+            if state != UNTRACKED or connection.protocol in _WITH_INVALID_REPLIES:
+                return ConntrackLookup(zone, state, mark, known=False)
         return look_up_connection(
             connection, self._given_connection, zone, lambda: self._dump_conntrack(fork, zone)
         )
