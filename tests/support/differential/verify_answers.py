@@ -154,6 +154,7 @@ def judge_leak(stack: Stack, document: Document, random: Random, tally: Tally) -
         socket_in(source.namespace, socket.AF_INET, socket.SOCK_DGRAM) as client,
     ):
         server.bind((receiver.address, port))
+        client.bind((source.address, 0))
         for _ in range(50):
             client.sendto(b"?", (_UNUSED_ADDRESS, port))
             if select.select([server], [], [], scaled(0.1))[0]:
