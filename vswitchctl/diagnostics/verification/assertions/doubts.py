@@ -144,7 +144,7 @@ def _doubtful_sources(
 @derived(*GRAPH)
 def _host_addresses(topology: Topology) -> Mapping[str, Ranges]:
     """Return the `host_address` of each port forward that has one."""
-    addresses = {}
+    addresses: dict[str, Ranges] = {}
     for name, router in topology.routers.items():
         for number, forward in enumerate(router.forwards, 1):
             if forward.host_address:
