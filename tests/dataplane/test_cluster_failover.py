@@ -15,7 +15,7 @@ from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.waiting import until
 from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.cluster.faults import Fault, faults
+from vswitchctl.cluster.faults import faults
 from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.cluster.records import ClusterRecord, Contact, Location
@@ -24,6 +24,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.intent.client import DATABASE_TIMEOUT
 from vswitchctl.intent.schema_file import DATABASE
 from vswitchctl.maintenance.database_member import MAX_HANDOVERS, DatabaseMember
+from vswitchctl.model.faults import Fault
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings
 
@@ -124,8 +125,8 @@ def test_a_minority_refuses_writes_and_is_read(three: list[Host], tmp_path: Path
         with pytest.raises(Unreachable, match="cannot write a backup, because this member cannot reach"):
             DatabaseMaintenance(here.settings).backup(tmp_path / "backup")
         (fault,) = cluster_faults(here.settings)
-        assert fault.level == "error" and "does not accept writes" in fault.found
-        assert all(host.place in fault.found for host in others) and here.place in fault.remedy
+        assert fault.severity == "down" and "does not accept writes" in fault.reason
+        assert all(host.place in fault.reason for host in others) and here.place in fault.remedy
 
         for host in others:
             host.thaw()

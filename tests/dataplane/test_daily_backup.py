@@ -57,7 +57,7 @@ def level(settings: Settings, hours_later: float = 0) -> str:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(backup_record, "time", clock)
         facts = replace(healthy(), backup=backup_fact(settings))
-    return " ".join(finding.level for finding in backups.findings(facts))
+    return " ".join(fault.as_finding().level for fault in backups.find_faults(facts))
 
 
 def test_old_days_go_but_a_busy_day_or_a_wrong_clock_pushes_out_no_more(host: cluster_hosts.Host) -> None:

@@ -42,7 +42,7 @@ def three() -> Iterator[list[Host]]:
 
 def said(host: Host) -> str:
     """By `vswitchctl db status`, of errors."""
-    return " ".join(f"{one.found} {one.remedy}" for one in faults(host.db.status()) if one.level == "error")
+    return " ".join(one.text for one in faults(host.db.status()) if one.severity == "down")
 
 
 def look(host: Host) -> str:
@@ -96,7 +96,7 @@ def test_a_leader_that_could_not_store_a_change_is_restarted() -> None:
 
 def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host]) -> None:
     first, _, third = three
-    assert "0.6 MiB are free" in next(iter(faults(third.db.status()))).found
+    assert "0.6 MiB are free" in next(iter(faults(third.db.status()))).reason
     with contextlib.closing(Client(first.remote, host="hv1")) as client:
 
         def write(count: int) -> None:

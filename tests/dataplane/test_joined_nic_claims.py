@@ -18,7 +18,7 @@ from tests.support.database.cluster_hosts import Site
 from tests.support.database.joined_nic_hosts import DOMAIN, MAC, JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.features.libvirt_networks.findings import libvirt_network_findings
+from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
 from vswitchctl.intent.joined_nic_notes import LOCK, VETO, Note, veto_note
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
@@ -169,8 +169,8 @@ def test_a_forged_row_changes_nothing_and_is_reported(cluster: Cluster, forgery:
     cluster.settle("hv2", "hv3")
     assert cluster.everywhere() == before
     assert cluster.nic(cluster.connect("hv2")) == before[0], "for a daemon that starts later"
-    findings = libvirt_network_findings(cluster.hosts["hv3"].store.read(), "hv3", ObservedDomains())
-    assert any("host 'hv1'" in finding.found or "nodes/thief" in finding.found for finding in findings)
+    faults = libvirt_network_faults(cluster.hosts["hv3"].store.read(), "hv3", ObservedDomains())
+    assert any("host 'hv1'" in fault.reason or "nodes/thief" in fault.reason for fault in faults)
 
 
 @pytest.mark.parametrize("column", ["name", "zone"])

@@ -18,7 +18,7 @@ import pytest
 
 from tests.support.database.only_member import SUBNET, Member
 from tests.support.waiting import until
-from vswitchctl.diagnostics.doctor.certificates import faults
+from vswitchctl.diagnostics.doctor.certificates import certificate_faults
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Forbidden, Unreachable, UserError
 from vswitchctl.membership import server, worker
@@ -66,8 +66,8 @@ def not_valid_yet(settings: Settings) -> set[str]:
     return {
         str(fact.path.relative_to(settings.pki_dir))
         for fact in authority.certificate_facts(settings)
-        for level, text, _ in faults(fact, time.time())
-        if level == "error" and "is not valid before" in text
+        for fault in certificate_faults(fact, time.time())
+        if fault.severity == "down" and "is not valid before" in fault.reason
     }
 
 

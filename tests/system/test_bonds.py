@@ -90,6 +90,12 @@ def test_a_switch_without_lacp_gets_frames_by_one_member_and_doctor_says_so(
         until(lambda: findings(stack), "doctor has a finding")
         (finding,) = findings(stack)
         assert "receives no LACP packets from the physical switch on wan0, wan1" in finding["found"]
+        stack.kill_daemon()
+        try:
+            without_daemon = [one for one in stack.json("doctor", code=1) if one["check"] == "bonds"]
+            assert without_daemon == [{**finding, "host": ""}]
+        finally:
+            stack.cli("up")
 
 
 @pytest.mark.alone

@@ -45,3 +45,25 @@ def test_only_the_frozen_service_is_blocked(stack, tmp_path):
         assert sample.endswith(" 0.0")
     finally:
         os.kill(pid, signal.SIGCONT)
+
+
+def test_doctor_checks_the_services_without_the_daemon(stack, tmp_path):
+    def results():
+        return [view for view in stack.json("doctor", code=1) if view["check"] == "DHCP and DNS"]
+
+    file = tmp_path / "six.yaml"
+    file.write_text(TOPOLOGY)
+    stack.apply(file)
+    until(lambda: stack.get("/health?kind=dhcp")[0]["health"] == "ok", "both services reply")
+    frozen, _ = stack.get("/health?kind=dhcp")[0]["ports"]
+    pid = int(Path("/run/vswitchctl-dhcp", frozen, "pid").read_text())
+    stack.kill_daemon()
+    try:
+        assert [view["found"] for view in results()] == ["1 working"]
+        os.kill(pid, signal.SIGSTOP)
+        (view,) = results()
+        assert (view["level"], view["entity"]) == ("error", "networks/web")
+        assert view["found"].endswith("dnsmasq was stopped by a signal")
+    finally:
+        os.kill(pid, signal.SIGCONT)
+        stack.cli("up")

@@ -40,7 +40,7 @@ from tests.support.scenarios.used_host import (
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 from vswitchctl.drivers.forwarding.routes import MAX_ROUTES, RoutingEvents, list_routes
-from vswitchctl.features.host_firewall.doctor import find_saved_tables
+from vswitchctl.features.host_firewall.health import find_saved_tables
 
 TRANSIT = "198.19.0.0/30"
 ROUTER = TOPOLOGY.replace("through_host: true", f"through_host: true, transit: {TRANSIT}")

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
-from vswitchctl.diagnostics.doctor.health import findings as health_findings
-from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
+from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
+from vswitchctl.diagnostics.doctor.findings import Doctor
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
 from vswitchctl.diagnostics.health.assemble import create_health_checks
+from vswitchctl.diagnostics.health.check import Check, check_on_request
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
@@ -27,7 +27,6 @@ from vswitchctl.diagnostics.tracing.live_drops import LiveService
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.audit.service import AuditService
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.acl.views import AclCounterService
@@ -42,8 +41,8 @@ from vswitchctl.migration.destination_check import DestinationCheck, read_uplink
 from vswitchctl.migration.forwarding import RemoteMigrations
 from vswitchctl.migration.source_host import find_source_host
 from vswitchctl.migration.start import MigrationStarter
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.model.views.health import HealthView, is_switch_stopped
 from vswitchctl.observation.capture.service import CaptureService
 from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.pipeline.app import App
@@ -54,12 +53,10 @@ from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.recovery.health import create_recovery_checks
+from vswitchctl.recovery.health import list_recovery_checks
 from vswitchctl.recovery.service import Recovery
 from vswitchctl.settings import Settings
 from vswitchctl.vms.inventory import VmService
-
-LOG = logging.getLogger(__name__)
 
 
 class Host:
@@ -80,7 +77,7 @@ class Host:
         acl_log: AclLog,
         appctl: Unixctl,
         instruments: Instruments,
-        doctor: Callable[[bool, bool], tuple[FindingView, ...]],
+        checks: Iterable[Check],
         peers: Peers,
         hand_over: Callable[[str, str, str], None],
         aborted: Callable[[str], None],
@@ -93,8 +90,7 @@ class Host:
 
         - `store` provides the topologies of all hosts, and `local_store` provides only this host's
           topologies.
-        - `doctor` runs diagnostic checks. Its arguments say that Open vSwitch is stopped, and that only
-          errors are needed.
+        - `checks` are the checks of the daemon itself.
         - `hand_over` and `aborted` are callbacks for the live migration of VMs. `hand_over` takes the names
           of the topology, the VM's node and the destination host.
         - `process_problems` returns the problems to show in this host's status.
@@ -106,9 +102,7 @@ class Host:
         switch = SwitchAccess(self.flows.names, appctl)
         self.planner = Planner(partial(read_including, store), loop, apps, store.basis, switch)
         self.acl_log = acl_log
-        self._doctor = doctor
         self.report = lambda: read_report(settings())
-        self._loop = loop
         local_operations = Operations(loop, acl_log.journal)
         self.operations = ClusterOperations(name, local_operations, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
@@ -151,9 +145,9 @@ class Host:
             read_names=self.flows.names,
             mac_table=self.mac_table,
         )
-        self.health, self.fault_detectors = create_health_checks(
-            sources, process_problems, create_recovery_checks(sources)
-        )
+        vm_check = check_on_request(lambda _: self.vms.check(), order=1060)
+        further_checks = (*HOST_CHECKS, *checks, *list_recovery_checks(loop), vm_check)
+        self.health, self.fault_detectors = create_health_checks(sources, process_problems, further_checks)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
@@ -173,36 +167,16 @@ class Host:
             problem_monitor,
         )
         self.protections = ProtectionService(local_store.read, loop)
+        self._doctor = Doctor(sources, self.health, self.protections.views)
         self.verification = VerifyService(
             self.flows, loop, appctl, peers, store.read, self.protections.views, self.health.views
         )
 
     def doctor(self) -> tuple[FindingView, ...]:
         """Run the diagnostic checks of this host. A check that cannot run is reported as a problem."""
-        return self._diagnose(self.health.views(), (detect() for detect in self.fault_detectors))
+        return self._doctor.diagnose(self.health.faults(), (detect() for detect in self.fault_detectors))
 
-    def find_errors(self, health: Sequence[HealthView], detections: Iterable[Detection]) -> list[FindingView]:
+    def find_errors(self, parts: Sequence[Fault], detections: Iterable[Detection]) -> list[FindingView]:
         """Return the errors that `doctor` would report, without its slow search for warnings."""
-        findings = self._diagnose(health, detections, only_errors=True)
+        findings = self._doctor.diagnose(parts, detections, only_errors=True)
         return [finding for finding in findings if finding.level == "error"]
-
-    def _diagnose(
-        self, health: Sequence[HealthView], detections: Iterable[Detection], *, only_errors: bool = False
-    ) -> tuple[FindingView, ...]:
-        switch_stopped = is_switch_stopped(health)
-        findings = (*health_findings(health), *self._doctor(switch_stopped, only_errors))
-        # The remaining checks cannot run if Open vSwitch is stopped or the reconciliation loop hangs.
-        if switch_stopped or self._loop.snapshot().hang is not None:
-            return findings
-        try:
-            findings = (*findings, *protection_findings(self.protections.views()))
-            if not only_errors:
-                findings = (*findings, *self.vms.findings())
-            fault_findings: list[FindingView] = []
-            for detection in detections:
-                fault_findings += detection.findings(findings)
-            return (*findings, *fault_findings)
-        except RetryableError as error:
-            # Only log this error, because `findings` already describes the underlying problem.
-            LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)
-            return findings

@@ -16,7 +16,7 @@ from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.named_hosts import read_named_hosts
 from vswitchctl.cluster.silent_host import silent_host
-from vswitchctl.diagnostics.doctor import hosts as host_checks
+from vswitchctl.diagnostics.doctor.hosts import compare_hosts
 from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status, weigh_status
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.fault_detectors import Detection
@@ -58,6 +58,10 @@ class _Scope:
     intent: Intent
     peer_names: Set[str] = frozenset()
     named_hosts: Set[str] = frozenset()
+
+    @property
+    def peers(self) -> list[StoredHost]:
+        return [self.stored_hosts[name] for name in sorted(self.peer_names)]
 
 
 def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = None) -> StatusView:
@@ -148,17 +152,18 @@ def _collect_own_status(
     asked_at = time.time()
     host_replies = _query_peers(peers, scope.peer_names, "/hosts")
     health_replies = _ask_late_peers(peers, host_replies)
-    own_health = host.health.views()
+    own_faults = host.health.faults()
+    own_health = (fault.as_health() for fault in own_faults)
     health = [*own_health, *_silent_hosts(health_replies), *_never_connected(scope, host.name)]
     stopped_hosts = _stopped_hosts(health)
     findings: list[FindingView] = []
     host_views: list[HostView] = []
     if host.name not in stopped_hosts:
-        findings += located(host.find_errors(own_health, detections), host.name)
+        findings += located(host.find_errors(own_faults, detections), host.name)
         host_views += own_views(host, scope.stored_hosts) if scope.peer_names else ()
     running_peers = {name: reply for name, reply in host_replies.items() if name not in stopped_hosts}
     peer_views = read_others(scope.stored_hosts, running_peers)
-    findings += host_checks.findings((*host_views, *peer_views), asked_at, time.time())
+    findings += compare_hosts((*host_views, *peer_views), scope.peers, asked_at, time.time())
     own_parts = host.inventory.parts() if scope.intent else ()
     parts = mark_outdated_parts(own_parts, _newest_generations(scope.intent, peer_views))
     return site_status(health, scope.intent, parts, findings)
@@ -274,10 +279,9 @@ def _diagnose(host: Host, peers: Peers, scope: _Scope, hosts: set[str]) -> list[
     findings: list[FindingView] = []
     if host.name in hosts:
         findings += located(host.doctor(), host.name)
-    if peer_names:
-        views = own_views(host, stored_hosts) if host.name in hosts else []
-        views += read_others(stored_hosts, host_replies)
-        findings += host_checks.findings(views, asked_at, time.time())
+    views = own_views(host, stored_hosts) if peer_names and host.name in hosts else []
+    views += read_others(stored_hosts, host_replies)
+    findings += compare_hosts(views, scope.peers, asked_at, time.time())
     for peer, reply in doctor_replies.items():
         try:
             findings += parsed(reply, FindingView)

@@ -203,6 +203,7 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
     """
     from vswitchctl.cluster.faults import faults
     from vswitchctl.cluster.ports import find_listening_servers
+    from vswitchctl.model.views.health import Health
 
     view = _cluster(ctx).status()
     if json:
@@ -213,8 +214,8 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
             print_table(COLUMNS, (_member_row(member) for member in view.members))
         listening = find_listening_servers(member.address for member in view.members if not member.reachable)
         for fault in faults(view, listening):
-            print_fault = error_line if fault.level == "error" else warning_line
-            print_fault(f"{fault.found}; {fault.remedy}")
+            print_fault = error_line if fault.severity is Health.DOWN else warning_line
+            print_fault(fault.text)
         is_standalone = view.kind == "file"
         if not is_standalone:
             _report_other_hosts(ctx)

@@ -85,7 +85,7 @@ def _run_checks(ctx: typer.Context) -> tuple[FindingView, ...]:
         with context.client(ctx) as client:
             return client.list("/doctor", FindingView)
     except Unreachable as error:
-        from vswitchctl.diagnostics.doctor.collect import diagnose_without_daemon
+        from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
 
         return diagnose_without_daemon(context.settings(ctx), error.message)
 

@@ -174,7 +174,7 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
     """Show this host's certificates, with their names and expiry dates."""
     import time
 
-    from vswitchctl.diagnostics.doctor.certificates import days_left, faults
+    from vswitchctl.diagnostics.doctor.certificates import certificate_faults, days_left
     from vswitchctl.pki.authority import certificate_facts
 
     settings = context.settings(ctx)
@@ -190,8 +190,8 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
         )
     print_table(COLUMNS, (_certificate_row(fact, days_left(fact, now)) for fact in facts))
     for fact in facts:
-        for _level, problem, remedy in faults(fact, now):
-            warning_line(f"{fact.path} {problem}; {remedy}")
+        for fault in certificate_faults(fact, now):
+            warning_line(fault.text)
 
 
 def _refuse_overwrite(target: Path) -> None:

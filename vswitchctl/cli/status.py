@@ -12,7 +12,7 @@ from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_lines, status_text
 from vswitchctl.cli.common.topology_argument import FILE_SUFFIXES, is_file, topology_name
 from vswitchctl.cli.plan_text import first_lines
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.errors import Unreachable
 from vswitchctl.model.health_parts import title_of
 from vswitchctl.text.plurals import counted
 
@@ -59,18 +59,12 @@ def _read_status(ctx: typer.Context, name: str | None) -> StatusView:
         with context.client(ctx) as client:
             if name is not None and name.lower().endswith(FILE_SUFFIXES) and is_file(name):
                 name = topology_name(client, name)
-            view = client.one("GET", "/status", StatusView, name=name)
+            return client.one("GET", "/status", StatusView, name=name)
     except Unreachable as error:
         problem = ProblemView(
             cause="daemon", kind="host", severity="unknown", reason=error.message, remedy=error.remedy
         )
         return StatusView(healthy=False, problems=(problem,))
-    if name is not None and not view.subjects:
-        raise UserError(
-            f"the daemon is too old to report the status of '{name}' alone",
-            "omit the name, or upgrade vswitchctl on that host",
-        )
-    return view
 
 
 def _print_status(view: StatusView) -> None:

@@ -7,10 +7,12 @@ doctor` and `vswitchctl db status` print these faults.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Final, Literal, NamedTuple
+from typing import Final
 
 from vswitchctl.drivers.host_firewall import describe_opening_ports
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.database import FAILED, ClusterView
+from vswitchctl.model.views.health import Health
 
 MAX_LAG_ENTRIES: Final = 100
 """A warning is reported if a database server lags behind the Raft leader by more than this many log entries.
@@ -29,17 +31,11 @@ A database with 10,000 endpoints needs 3 MiB, and another 3 MiB during compactio
 """
 
 
-class Fault(NamedTuple):
-    level: Literal["warning", "error"]
-    found: str
-    remedy: str
-
-
 def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
     """Yield the database faults that only this host can detect, such as a full disk or a damaged log."""
     if cluster.free is not None and cluster.free < MIN_FREE_BYTES:
         yield Fault(
-            "warning",
+            Health.DEGRADED,
             (
                 f"only {cluster.free / 2**20:.1f} MiB are free on the disk that holds the database file "
                 f"{cluster.file}. If the disk becomes full, this host will be unable to store changes"
@@ -50,7 +46,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
         others = " ".join(member.address for member in cluster.members if not member.here)
         rejoin_command = f"vswitchctl db join --replace --yes {_local_address(cluster)} {others}"
         yield Fault(
-            "error",
+            Health.DOWN,
             (
                 f"database member {_local_address(cluster)} has failed: its server could not write to the "
                 "database log and no longer stores changes"
@@ -60,7 +56,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
         )
     elif cluster.writable and cluster.damage:
         yield Fault(
-            "error",
+            Health.DOWN,
             (
                 f"the database server of member {_local_address(cluster)} "
                 "did not write all changes to its log, "
@@ -87,7 +83,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
     if silent:
         firewall = describe_opening_ports()
         yield Fault(
-            "warning",
+            Health.DEGRADED,
             f"this member receives no messages from {', '.join(silent)}, although it can connect there",
             (
                 f"check that the firewall of this host accepts connections to {_local_address(cluster)}. To "
@@ -105,7 +101,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
             else "The database will refuse writes if one more member fails"
         )
         yield Fault(
-            "warning",
+            Health.DEGRADED,
             (
                 f"the database cluster cannot reach {len(missing)} of its {len(cluster.members)} "
                 f"members ({', '.join(missing)}). {tolerance}"
@@ -119,7 +115,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
         )
     if len(cluster.members) == 2 and not unreachable:
         yield Fault(
-            "warning",
+            Health.DEGRADED,
             "the cluster has only two members, so the database refuses writes if either member fails",
             "to add a third member, run 'vswitchctl cluster invite NAME --eligible'. In a cluster that was "
             "formed with 'db init', run on another host: vswitchctl db join "
@@ -128,7 +124,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
     for member in cluster.members:
         if member.reachable and member.behind > MAX_LAG_ENTRIES:
             yield Fault(
-                "warning",
+                Health.DEGRADED,
                 f"database member {member.address} is {member.behind} log entries behind the leader",
                 (
                     "check the disk load and the network load of the member's host, and run 'vswitchctl "
@@ -140,7 +136,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
 def _unwritable_fault(cluster: ClusterView) -> Fault:
     if cluster.kind == "remote":
         return Fault(
-            "error",
+            Health.DOWN,
             (
                 f"the database at {cluster.remote} does not accept writes, because a majority of the "
                 "cluster members is not available"
@@ -150,7 +146,7 @@ def _unwritable_fault(cluster: ClusterView) -> Fault:
     missing = [member.address for member in cluster.members if not member.reachable]
     if cluster.state in TRANSITION_STATES:
         return Fault(
-            "error",
+            Health.DOWN,
             (
                 "the database does not accept writes while this host's cluster member is in the state "
                 f"'{cluster.state}'"
@@ -158,7 +154,7 @@ def _unwritable_fault(cluster: ClusterView) -> Fault:
             "wait until this host has finished joining or leaving the database cluster",
         )
     return Fault(
-        "error",
+        Health.DOWN,
         (
             "the database does not accept writes, because this member cannot reach a majority of the "
             f"cluster (unreachable members: {', '.join(missing) or 'none'})"

@@ -30,6 +30,7 @@ from vswitchctl.drivers.processes.member_file import find_log_fault, read_topolo
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.model.views.database import ClusterView, MemberView
+from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings, make_private
 from vswitchctl.text.plurals import counted
@@ -387,9 +388,9 @@ class Cluster:
         if self._server.wait(QUORUM_TIMEOUT, "==", {"connected": True}):
             return
         for fault in faults(self.status()):
-            if fault.level == "error":
+            if fault.severity is Health.DOWN:
                 raise Unreachable(
-                    f"cannot remove {member} from the cluster: {fault.found}",
+                    f"cannot remove {member} from the cluster: {fault.reason}",
                     (
                         f"{fault.remedy}. To move this host to another cluster, run: vswitchctl db join "
                         "--replace"

@@ -54,7 +54,7 @@ class LocalMemberMonitor(Worker):
             if not self._member.here:
                 return (), CHECK_INTERVAL
             view = self._status()
-            faults = tuple(fault.found for fault in find_local_faults(view))
+            faults = tuple(fault.reason for fault in find_local_faults(view))
             return faults, self._member.maintain(view) or CHECK_INTERVAL
         except VswitchctlError as error:
             return (error.message,), RETRY_INTERVAL

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def silent_host(host: str, error: VswitchctlError) -> HealthView:
     """Build the health report for a host whose daemon did not return a report of its own."""
-    view = partial(HealthView, host=host, kind="host", name=host)
-    # NotFound means that the remote daemon is running, but is too old to have the health API.
-    if isinstance(error, NotFound):
-        return view(
-            health=Health.UNCHECKED,
-            reason=f"host {host} runs an older release of vswitchctl, which does not report its health",
-            remedy=f"Upgrade vswitchctl on host {host}.",
-        )
-    return view(
+    return HealthView(
+        host=host,
+        kind="host",
+        name=host,
         health=Health.DOWN,
         reason=error.message if host in error.message else f"host {host} does not reply: {error.message}",
         remedy=(

@@ -24,7 +24,7 @@ from vswitchctl.daemon.certificate_renewal import CertificateRenewal
 from vswitchctl.daemon.loop_setup import ChangeNotifier
 from vswitchctl.daemon.readiness import report_ready, started_by_systemd
 from vswitchctl.daemon.shutdown import delay_stop_at_shutdown
-from vswitchctl.diagnostics.doctor.collect import Doctor
+from vswitchctl.diagnostics.doctor.checks import list_daemon_checks
 from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
@@ -108,7 +108,7 @@ def serve_api(
         acl_log=acl_log,
         appctl=appctl,
         instruments=instruments,
-        doctor=Doctor(place, local_store, loop),
+        checks=list_daemon_checks(loop, local_store),
         peers=peers,
         hand_over=coordinator.send,
         aborted=coordinator.aborted,

@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, Literal, NamedTuple
+from functools import partial
+from typing import Final, Literal
 
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.ports import describe_ports, is_absent
@@ -21,8 +22,10 @@ from vswitchctl.membership.connectivity import Survey, survey
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.database_role import DatabaseRole, configured_location
 from vswitchctl.membership.store import RosterStore
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.database import MemberView
+from vswitchctl.model.views.health import Health
 from vswitchctl.model.views.membership import ConnectivityView
 from vswitchctl.model.views.warnings import WarningView, WithWarnings
 from vswitchctl.settings import Settings
@@ -65,11 +68,8 @@ class MembershipView(WithWarnings):
     problems: tuple[str, ...] = ()
 
 
-class _Fault(NamedTuple):
-    """The state of a host that is not ready, and an explanation if `doctor` on that host has none."""
-
-    state: str
-    problem: str = ""
+_not_ready = partial(Fault, Health.DOWN)
+"""Builds the fault of a host. The cause is its state, and a reason is given if `doctor` there has none."""
 
 
 def wait_for(settings: Settings, is_done: Callable[[MembershipView], bool], seconds: float) -> MembershipView:
@@ -156,7 +156,7 @@ def _describe_unreached(ports: Mapping[str, tuple[int, ...]]) -> str:
 
 def _find_faults(
     settings: Settings, connections: Survey, name: str, servers: Mapping[str, MemberView] | None
-) -> Iterator[_Fault]:
+) -> Iterator[Fault]:
     """Yield why a host is not ready, causes before effects. Only a member has the Raft status `servers`."""
     roster = connections.roster
     host = roster.hosts[name]
@@ -165,8 +165,8 @@ def _find_faults(
     if name == settings.host:
         lost = [ip for ip in map(str, location.ips) if is_absent(ip)]
         if lost:
-            yield _Fault(
-                "address is gone", f"host {name} does not have its address {lost[0]}; {ADDRESS_REMEDY}"
+            yield _not_ready(
+                f"host {name} does not have its address {lost[0]}", ADDRESS_REMEDY, cause="address is gone"
             )
     closed = connections.closed_ports(name)
     if closed:
@@ -174,55 +174,56 @@ def _find_faults(
     unreached = connections.unreached_ports(name)
     if unreached:
         state = f"cannot reach {_describe_unreached(unreached)}"
-        yield _Fault(state, f"host {name} {state}; {FIREWALL_REMEDY} on either host")
+        yield _not_ready(f"host {name} {state}", f"{FIREWALL_REMEDY} on either host", cause=state)
     failure = connections.failures.get(name)
     if failure:
-        yield _Fault("daemon does not reply", failure)
+        yield _not_ready(failure, cause="daemon does not reply")
     report = connections.reports.get(name)
     if report:
         yield from _find_reported_faults(name, report, connections.time)
     if host.step < roster.cluster.step:
-        yield _Fault("updating its certificates")
+        yield _not_ready(cause="updating its certificates")
     if host.serving != is_member:
-        yield _Fault("becoming a member" if is_member else "leaving the database")
+        yield _not_ready(cause="becoming a member" if is_member else "leaving the database")
     # If a port of the local host is closed, its Raft status may list working members as unreachable.
     if is_member and servers is not None and not connections.closed_ports(settings.host):
         server = servers.get(location.raft)
         if server is None or not server.reachable:
-            yield _Fault("database server unreachable")
+            yield _not_ready(cause="database server unreachable")
 
 
-def _find_reported_faults(name: str, report: ConnectivityView, local_time: float) -> Iterator[_Fault]:
+def _find_reported_faults(name: str, report: ConnectivityView, local_time: float) -> Iterator[Fault]:
     skew = report.time - local_time
     if abs(skew) > MAX_JOIN_SKEW:
         difference = f"{abs(skew) / 60:.0f} minutes {'ahead of' if skew > 0 else 'behind'}"
-        yield _Fault("clock differs", f"the clock of host {name} is {difference} this host's; {CLOCK_REMEDY}")
+        yield _not_ready(
+            f"the clock of host {name} is {difference} this host's", CLOCK_REMEDY, cause="clock differs"
+        )
     if not report.connected:
-        yield _Fault("disconnected from the database")
+        yield _not_ready(cause="disconnected from the database")
 
 
-def _closed_ports_fault(settings: Settings, name: str, location: Location, closed: set[int]) -> _Fault:
+def _closed_ports_fault(settings: Settings, name: str, location: Location, closed: set[int]) -> Fault:
     ports = describe_ports(closed)
     port_or_ports = "ports" if len(closed) > 1 else "port"
     remedy = f"check that its daemon runs and that its firewall allows the {port_or_ports}"
     firewall = describe_opening_ports(name) if name == settings.host else ""
-    problem = f"host {name} accepts no connections on TCP {ports}; {remedy}"
     if location.peer_port in closed:
-        problem += f"; {ADDRESS_REMEDY}"
+        remedy += f"; {ADDRESS_REMEDY}"
     if firewall:
-        problem += f". {firewall}"
-    return _Fault(f"unreachable on {ports}", problem)
+        remedy += f". {firewall}"
+    return _not_ready(
+        f"host {name} accepts no connections on TCP {ports}", remedy, cause=f"unreachable on {ports}"
+    )
 
 
-def _describe_host(
-    connections: Survey, name: str, fault: _Fault | None, maintenance: bool
-) -> ClusterHostView:
+def _describe_host(connections: Survey, name: str, fault: Fault | None, maintenance: bool) -> ClusterHostView:
     roster = connections.roster
     return ClusterHostView(
         name=name,
         address=str(roster.contacts[name].location.ip),
         role=_role_of(roster, name),
-        state=fault.state if fault else "ready",
+        state=fault.cause if fault else "ready",
         closed_ports=tuple(sorted(connections.closed_ports(name))),
         maintenance=maintenance,
     )
@@ -235,7 +236,7 @@ def _role_of(roster: Roster, name: str) -> Literal["member", "eligible", "host"]
 
 
 def _find_problems(
-    roster: Roster, hosts: list[ClusterHostView], faults: Mapping[str, _Fault | None], has_quorum: bool
+    roster: Roster, hosts: list[ClusterHostView], faults: Mapping[str, Fault | None], has_quorum: bool
 ) -> Iterator[str]:
     if not has_quorum:
         yield "the database has no majority, so the cluster accepts no changes"
@@ -244,7 +245,7 @@ def _find_problems(
     wanted = decisions.wanted_member_count(roster)
     if wanted != len(roster.cluster.members):
         yield f"the cluster is changing the number of its members to {wanted}"
-    explained = {name: fault.problem for name, fault in faults.items() if fault and fault.problem}
+    explained = {name: fault.text for name, fault in faults.items() if fault and fault.reason}
     yield from explained.values()
     names = [host.name for host in hosts if host.state != "ready" and host.name not in explained]
     if names:

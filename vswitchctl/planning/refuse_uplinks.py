@@ -72,6 +72,6 @@ def unreachable_address_warnings(
         yield WarningView(
             code="host-address-unreachable",
             entity=problem.entity,
-            message=problem.found,
+            message=problem.reason,
             remedy=problem.remedy,
         )

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.recovery.running_vms import find_running_vms
 from vswitchctl.recovery.saved_intent import SAVED_STATE, describe_restored
 
 
-def _observe_saved_intent(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def _observe_saved_intent(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     host = snapshot.host
     state = loop.snapshot().fact(SAVED_STATE)
-    fault = partial(HealthView, kind="host", name="", health=Health.DEGRADED, cause=f"saved-intent:{host}")
+    fault = partial(Fault, kind="host", name="", severity=Health.DEGRADED, cause=f"saved-intent:{host}")
     if state.restored_from is not None:
         yield fault(
             reason=describe_restored(host, state.restored_from),
@@ -31,7 +31,7 @@ def _observe_saved_intent(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterato
         )
 
 
-def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Yield a fault for each VM that runs here without a port, because the VM belongs to another host."""
     if loop.domains is None:
         return
@@ -41,12 +41,12 @@ def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Heal
     plugged = {port.vif.vm_id for port in ports if port.vif is not None}
     for vm in misplaced:
         if vm.domain.uuid not in plugged:
-            yield HealthView(
+            yield Fault(
                 kind="vm-interface",
                 name=vm.name,
                 topology=vm.stored.topology.name,
                 entity=Section.NODES.id(vm.name),
-                health=Health.DOWN,
+                severity=Health.DOWN,
                 reason=f"VM {vm.domain.name} runs on host {host} but is unplugged there, because the VM "
                 f"belongs to host {vm.host}",
                 remedy="If the VM runs on both hosts, stop one copy at once with 'virsh destroy', because "
@@ -55,10 +55,8 @@ def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Heal
             )
 
 
-def create_recovery_checks(sources: HealthSources) -> FeatureHealth:
-    return FeatureHealth(
-        extensions=(
-            Observer(("host",), partial(_observe_saved_intent, sources.loop)),
-            Observer(("vm-interface",), partial(_observe_copies, sources.loop)),
-        )
+def list_recovery_checks(loop: LoopHandle) -> tuple[Check, ...]:
+    return (
+        Check(partial(_observe_saved_intent, loop), ("host",)),
+        Check(partial(_observe_copies, loop), ("vm-interface",)),
     )

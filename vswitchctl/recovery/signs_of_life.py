@@ -10,7 +10,7 @@ from typing import Final
 
 from vswitchctl.cluster.liveness import is_host_alive
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, list_layouts
 from vswitchctl.drivers.port_probe import probe_port
 from vswitchctl.errors import NotFound, Unreachable

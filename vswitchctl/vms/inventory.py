@@ -9,19 +9,20 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import vm_facts
-from vswitchctl.diagnostics.doctor.autostart import autostart_findings
-from vswitchctl.diagnostics.doctor.vms import findings
+from vswitchctl.diagnostics.doctor.autostart import autostart_faults
+from vswitchctl.diagnostics.doctor.vms import find_faults
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import read_hook_state
 from vswitchctl.drivers.netlink.fdb import read_learned_macs
 from vswitchctl.errors import UserError
-from vswitchctl.features.libvirt_networks.findings import libvirt_network_findings
+from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import (
     DEFAULT_MTU,
     Addresses,
@@ -37,7 +38,6 @@ from vswitchctl.model.state.joined_nics import libvirt_names, network_bridge
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, Topology, Vm
 from vswitchctl.model.views.common import Status
-from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
@@ -122,8 +122,8 @@ class VmService:
         """
         self.libvirt().detach(domain, mac, config=config)
 
-    def findings(self) -> Iterator[FindingView]:
-        """Compare the VMs in the topologies with libvirt, and return problems for `vswitchctl doctor`.
+    def check(self) -> Iterator[Fault]:
+        """Compare the VMs in the topologies with libvirt, and return the faults.
 
         Raise RetryableError if the state of the host cannot be read at the moment.
         """
@@ -139,13 +139,13 @@ class VmService:
             netlink = self._loop.preview.read_netlink(ovs)
             vms = self._loop.preview.facts(ovs, netlink).vms
         own_devices = {name for name, owner in netlink.devices.items() if owner is not None}
-        vm_findings = findings(intent, self._loop.host, vms, read_learned_macs(own_devices))
+        vm_faults = find_faults(intent, self._loop.host, vms, read_learned_macs(own_devices))
         # Refresh the cached VMs, because libvirt sends no event when an autostart setting changes.
         self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host = self._loop.host
         domains = self.libvirt().read()
-        unprotected = autostart_findings(intent, domains, read_hook_state())
-        return chain(vm_findings, libvirt_network_findings(intent, host, domains), unprotected)
+        unprotected = autostart_faults(intent, domains, read_hook_state())
+        return chain(vm_faults, libvirt_network_faults(intent, host, domains), unprotected)
 
     def libvirt(self) -> LibvirtDriver:
         """Return the libvirt driver. Raise UserError if no libvirt URI is configured."""

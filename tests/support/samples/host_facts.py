@@ -1,10 +1,14 @@
-"""The facts of a host on which `doctor` finds no problem."""
+"""The facts of a host on which `doctor` finds no problem, and the results of its checks."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
 from vswitchctl.diagnostics.doctor.mtu import required_mtus
+from vswitchctl.diagnostics.doctor.stopped_loop import StoppedLoop
+from vswitchctl.diagnostics.health.assemble import create_health_checks
+from vswitchctl.diagnostics.health.check import Needs
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
     CertificateFact,
@@ -17,6 +21,8 @@ from vswitchctl.model.state.host_facts import (
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.settings import Settings
 
 BRIDGE = BridgeFact("br-a", Owner("t", "nodes/br-a"), "netdev", "secure", ())
 
@@ -75,6 +81,11 @@ def healthy() -> HostFacts:
         ),
         intent={"t": stored(document)},
         mtus={need.device: need.mtu for need in required_mtus(document)},
-        libvirt={"qemu:///system": "no such socket"},
         certificates=(CERTIFICATE,),
     )  # fmt: skip
+
+
+def findings(facts: HostFacts) -> list[FindingView]:
+    """Return what `doctor` says of these facts without a daemon."""
+    monitor, _ = create_health_checks(StoppedLoop(Settings()).as_sources(), tuple, HOST_CHECKS, Needs.HOST)
+    return [fault.as_finding() for fault in monitor.inspect(facts, Needs.HOST)]

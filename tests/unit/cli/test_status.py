@@ -9,11 +9,12 @@ from tests.support.api.command_line import CommandLine
 from vswitchctl.cli.status import _closing_lines
 from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status
 from vswitchctl.diagnostics.health import monitor
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.inventory import PartView
 from vswitchctl.reconcile.passes import Pass
 
@@ -83,7 +84,7 @@ def create_monitor(*observers, passes=None):
 
 
 def working_uplink(snapshot):
-    return [HealthView(kind="uplink", name="eno1", health="ok")]
+    return [Fault(Health.OK, kind="uplink", name="eno1")]
 
 
 @pytest.mark.parametrize("error", [Unreachable("no switch"), OSError("no socket"), KeyError("defect")])
@@ -91,7 +92,7 @@ def test_an_observer_that_fails_is_unknown_and_hides_no_other(error):
     def fail(snapshot):
         raise error
 
-    views = create_monitor(Observer(("tunnel",), fail), Observer(("uplink",), working_uplink)).views()
+    views = create_monitor(Check(fail, ("tunnel",)), Check(working_uplink, ("uplink",))).views()
     assert [(view.kind, view.health) for view in views] == [("tunnel", "unknown"), ("uplink", "ok")]
     assert not site_status(views, [], [], []).healthy
 
@@ -106,7 +107,7 @@ def test_an_observer_that_hangs_is_unknown_and_is_not_started_twice(monkeypatch)
         release.wait(60)
         return []
 
-    health = create_monitor(Observer(("tunnel",), hang))
+    health = create_monitor(Check(hang, ("tunnel",)))
     try:
         assert [view.health for _ in range(2) for view in health.views()] == ["unknown", "unknown"]
         assert starts.acquire(timeout=60) and not starts.acquire(blocking=False)
@@ -119,7 +120,7 @@ def test_a_result_is_cached_until_the_next_pass(monkeypatch):
     snapshots = []
     passes = [Pass(number=1)]
     health = create_monitor(
-        Observer(("uplink",), lambda snapshot: snapshots.append(snapshot) or []), passes=passes
+        Check(lambda snapshot: snapshots.append(snapshot) or [], ("uplink",)), passes=passes
     )
     health.views(["tunnel"])
     assert not snapshots
@@ -134,7 +135,9 @@ def test_a_result_is_cached_until_the_next_pass(monkeypatch):
 def test_an_uncached_observer_runs_for_each_request(monkeypatch):
     monkeypatch.setattr(monitor, "CACHE_INTERVAL", 600)
     snapshots = []
-    health = create_monitor(Observer(("switch",), lambda snapshot: snapshots.append(snapshot) or [], False))
+    health = create_monitor(
+        Check(lambda snapshot: snapshots.append(snapshot) or [], ("switch",), is_cached=False)
+    )
     health.views()
     health.views()
     assert len(snapshots) == 2

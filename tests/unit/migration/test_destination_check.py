@@ -34,7 +34,7 @@ def test_only_an_unprobed_vlan_of_the_vm_is_a_doubt() -> None:
     stored = Stored(Topology.model_validate(TOPOLOGY), 1, {})
     paths = select_paths(stored, layout_of(infrastructure(stored.topology), "hv2"), "hv2")
     views = {
-        "/api/v1/health": list(judge_vlans(paths, {})),
+        "/api/v1/health": [fault.as_health() for fault in judge_vlans(paths, {})],
         "/api/v1/hosts": [HostView(name="hv2", status="in-sync", uplink_mtus={"eno1": 1500})],
     }
     assert len(views["/api/v1/health"]) == 2

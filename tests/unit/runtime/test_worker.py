@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.waiting import until
-from vswitchctl.diagnostics.doctor.reconcile import task_findings
+from vswitchctl.diagnostics.doctor.reconcile import task_faults
 from vswitchctl.diagnostics.doctor.site_status import site_status
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
-from vswitchctl.diagnostics.health.processes import observers
+from vswitchctl.diagnostics.health.check import HealthSnapshot
+from vswitchctl.diagnostics.health.processes import list_checks
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.reconcile.passes import Pass
@@ -77,8 +77,9 @@ def task(monkeypatch: pytest.MonkeyPatch) -> Iterator[Task]:
 
 def read_status() -> StatusView:
     sources = SimpleNamespace(loop=SimpleNamespace(snapshot=Snapshot))
-    health = observers(sources, tuple)[0].observe(HealthSnapshot("hv1", {}, Pass()))
-    return site_status(list(health), [], [], list(task_findings("hv1")))
+    parts = list_checks(sources, tuple)[0].run(HealthSnapshot("hv1", {}, Pass()))
+    findings = [fault.as_finding() for fault in task_faults("hv1")]
+    return site_status([part.as_health() for part in parts], [], [], findings)
 
 
 def test_status_and_doctor_name_a_crashing_task_until_it_succeeds(task: Task) -> None:
@@ -88,7 +89,7 @@ def test_status_and_doctor_name_a_crashing_task_until_it_succeeds(task: Task) ->
     message = "the background task 'tests' keeps failing: vswitchctl has a defect (KeyError)"
     (problem,) = read_status().problems
     assert (problem.severity, problem.reason) == ("degraded", f"host hv1 has a problem: {message}")
-    assert [finding.found for finding in task_findings("hv1")] == [message]
+    assert [fault.reason for fault in task_faults("hv1")] == [message]
     task.end_runs(None)
     assert read_status().healthy
     task.end_runs(KeyError("web"))

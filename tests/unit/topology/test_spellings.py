@@ -165,7 +165,7 @@ def test_doctor_names_a_stored_subnet_that_is_one_address() -> None:
     routes = "[{to: 0.0.0.0/32, via: 10.1.0.1}]"
     topology = document(peer="10.9.0.0/32", addresses="[10.8.0.7, 10.8.0.0/16]", routes=routes).require()
     facts = replace(healthy(), intent={"typed": Stored(topology, 1, {"web": 1, "db": 2})})
-    assert [(finding.found, finding.remedy) for finding in subnets.findings(facts)] == [
+    assert [(fault.reason, fault.remedy) for fault in subnets.find_faults(facts)] == [
         (
             (
                 f"topology 'typed' uses the value {text} in {where}. This value is a single address and not "

@@ -33,7 +33,7 @@ def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
         # Skip this check if the database is unreadable, because another check reports that problem.
         return ()
     views = (*own_views(host, stored_hosts), *read_others(stored_hosts, replies))
-    return tuple(hosts.findings(views, requested_at, time.time()))
+    return hosts.compare_hosts(views, stored_hosts.values(), requested_at, time.time())
 
 
 @router.get("")

@@ -12,7 +12,7 @@ from vswitchctl.cli.common.remote import Remote
 from vswitchctl.cli.common.transport import API_PREFIX, REPLY_TIMEOUT
 from vswitchctl.cluster.peers import NDJSON_TYPE, Peers
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
-from vswitchctl.diagnostics.doctor.collect import diagnose_without_daemon
+from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
 from vswitchctl.diagnostics.telemetry.journal import MAX_EVENTS
 from vswitchctl.diagnostics.telemetry.journal_file import JournalFile

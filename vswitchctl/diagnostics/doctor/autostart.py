@@ -14,11 +14,12 @@ from vswitchctl.compiler.vm_nics import VmNic, vm_nics
 from vswitchctl.drivers.libvirt.hooks import HOOK_SOURCE
 from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY, HookState
 from vswitchctl.model.topology import Bridge
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
 
 class _Exposure(NamedTuple):
@@ -28,7 +29,7 @@ class _Exposure(NamedTuple):
     remedy: str
 
 
-def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookState) -> Iterator[FindingView]:
+def autostart_faults(intent: Intent, domains: ObservedDomains, hooks: HookState) -> Iterator[Fault]:
     """Warn about each VM NIC that can send unfiltered traffic while the host boots."""
     for name, stored in intent.items():
         topology = stored.topology
@@ -48,11 +49,11 @@ def autostart_findings(intent: Intent, domains: ObservedDomains, hooks: HookStat
             # Skip NICs that are linked to a Linux bridge, because they never have ACLs or port security.
             if exposure is None or not isinstance(topology.nodes.get(neighbour), Bridge):
                 continue
-            yield FindingView(
+            yield Fault(
                 area="libvirt",
                 check="autostart",
-                level="warning",
-                found=(
+                severity=Health.DEGRADED,
+                reason=(
                     f"VM '{vm_nic.domain.name}' has autostart and starts unprotected when the host boots. "
                     f"Until the daemon plugs NIC {vm_nic.nic.mac}, the VM has no ACLs and can reach "
                     f"{exposure.reachable}"

@@ -6,31 +6,32 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.cluster.backup_record import TIMER
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
-_finding = partial(FindingView, area="database", check="daily backup")
+_fault = partial(Fault, area="database", check="daily backup")
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     """Warn about a failed backup, and report an error once the backup is overdue."""
     backup = facts.backup
     if backup is None:
         return
     if backup.error:
-        yield _finding(
-            level="error" if backup.is_overdue else "warning",
-            found=f"the last attempt failed: {backup.error}",
+        yield _fault(
+            severity=Health.DOWN if backup.is_overdue else Health.DEGRADED,
+            reason=f"the last attempt failed: {backup.error}",
             remedy="correct the cause. Then wait for the next attempt, or run: vswitchctl db daily-backup",
         )
     elif backup.is_overdue:
-        yield _finding(
-            level="error",
-            found="the backup is overdue, because its timer has not run it to the end",
+        yield _fault(
+            severity=Health.DOWN,
+            reason="the backup is overdue, because its timer has not run it to the end",
             remedy=(
                 f"run 'vswitchctl db daily-backup' and 'systemctl restart {TIMER}', and read "
                 f"'journalctl -u vswitchctl-backup'. To do without backups, run: systemctl mask --now {TIMER}"
             ),
         )
     else:
-        yield _finding(level="ok", found=backup.summary)
+        yield _fault(severity=Health.OK, reason=backup.summary)

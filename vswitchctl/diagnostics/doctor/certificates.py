@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
-from typing import NamedTuple
 
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
-from vswitchctl.model.views.doctor import FindingView, Level
+from vswitchctl.model.views.health import Health
 from vswitchctl.text.plurals import counted
 
 SECONDS_PER_DAY = 86400
@@ -16,31 +16,21 @@ SECONDS_PER_DAY = 86400
 EXPIRY_WARNING_DAYS = 30
 """Warn this many days before a certificate expires. A monthly check then notices it in time."""
 
-_finding = partial(FindingView, area="certificates", check="certificates")
+_fault = partial(Fault, area="certificates", check="certificates")
 
 
-class Fault(NamedTuple):
-    """A problem with a certificate. `description` continues a sentence that begins with the file's path."""
-
-    level: Level
-    description: str
-    remedy: str
-
-
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     """Check every TLS certificate of this host. Yield nothing if the host uses no certificates."""
     has_faults = False
     for certificate in facts.certificates:
-        for fault in faults(certificate, facts.kernel.now):
+        for fault in certificate_faults(certificate, facts.kernel.now):
             has_faults = True
-            yield _finding(
-                level=fault.level, found=f"{certificate.path} {fault.description}", remedy=fault.remedy
-            )
+            yield fault
     if facts.certificates and not has_faults:
         days = min(days_left(certificate, facts.kernel.now) for certificate in facts.certificates)
-        yield _finding(
-            level="ok",
-            found=(
+        yield _fault(
+            severity=Health.OK,
+            reason=(
                 f"every certificate is valid for at least {counted(days, 'day')} (certificates checked: "
                 f"{len(facts.certificates)})"
             ),
@@ -82,31 +72,31 @@ def _remedy(certificate: CertificateFact) -> str:
     return f"on the host that has the CA's key, run '{command} {issue}', then unpack the archive on this host"
 
 
-def faults(certificate: CertificateFact, now: float) -> Iterator[Fault]:
+def certificate_faults(certificate: CertificateFact, now: float) -> Iterator[Fault]:
     """Yield each problem with a certificate."""
     remedy = _remedy(certificate)
     if certificate.unknown:
-        yield Fault("error", f"cannot be read: {certificate.unknown}", remedy)
+        yield _fault(Health.DOWN, f"{certificate.path} cannot be read: {certificate.unknown}", remedy)
         return
     yield from _date_faults(certificate, now, remedy)
     for mismatch in _describe_mismatches(certificate):
-        yield Fault("error", f"is unusable: {mismatch}", remedy)
+        yield _fault(Health.DOWN, f"{certificate.path} is unusable: {mismatch}", remedy)
 
 
 def _date_faults(certificate: CertificateFact, now: float, remedy: str) -> Iterator[Fault]:
     if certificate.starts > now:
         start = datetime.fromtimestamp(certificate.starts, UTC)
         clock = datetime.fromtimestamp(now, UTC)
-        yield Fault(
-            "error",
-            f"is not valid before {start:%Y-%m-%d %H:%M} UTC",
+        yield _fault(
+            Health.DOWN,
+            f"{certificate.path} is not valid before {start:%Y-%m-%d %H:%M} UTC",
             f"if it is not {clock:%Y-%m-%d %H:%M} UTC now, correct this host's clock. Otherwise, {remedy}",
         )
     days = days_left(certificate, now)
     if days < 0:
-        yield Fault("error", f"expired {counted(-days, 'day')} ago", remedy)
+        yield _fault(Health.DOWN, f"{certificate.path} expired {counted(-days, 'day')} ago", remedy)
     elif days < EXPIRY_WARNING_DAYS:
-        yield Fault("warning", f"expires in {counted(days, 'day')}", remedy)
+        yield _fault(Health.DEGRADED, f"{certificate.path} expires in {counted(days, 'day')}", remedy)
 
 
 def _describe_mismatches(certificate: CertificateFact) -> Iterator[str]:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     if facts.database.lost_address:
-        yield FindingView(
+        yield Fault(
             area="daemon",
             check="cluster address",
-            level="error",
-            found=(
+            severity=Health.DOWN,
+            reason=(
                 f"this host does not have the address {facts.database.lost_address}, at which the other "
                 "hosts of its cluster expect it"
             ),

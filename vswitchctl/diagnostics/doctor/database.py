@@ -7,8 +7,9 @@ from functools import partial
 
 from vswitchctl.cluster.faults import faults, find_local_faults
 from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
 LARGE_DATABASE_BYTES = 512 * 2**20
 """`vswitchctl doctor` warns if the database file exceeds this size in bytes.
@@ -16,29 +17,31 @@ LARGE_DATABASE_BYTES = 512 * 2**20
 For comparison, 10,000 endpoints need only 3 MiB, because ovsdb-server(1) compacts the file.
 """
 
-_finding = partial(FindingView, area="database")
+_fault = partial(Fault, area="database")
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     database = facts.database
     if database.unknown:  # This is the error if the database could not be read.
-        yield _finding(
-            check="intent database", level="error", found=database.unknown,
+        yield _fault(
+            check="intent database",
+            severity=Health.DOWN,
+            reason=database.unknown,
             remedy=database.remedy or "start the intent database: sudo vswitchctl up",
-        )  # fmt: skip
+        )
     else:
         yield from _check_readable_database(database)
     for file in facts.files:
         if file.kind == "database" and file.size > LARGE_DATABASE_BYTES:
-            yield _finding(
+            yield _fault(
                 check="size",
-                level="warning",
-                found=f"the database file {file.path} has grown to {file.size // 2**20} MiB",
+                severity=Health.DEGRADED,
+                reason=f"the database file {file.path} has grown to {file.size // 2**20} MiB",
                 remedy="compact the database: ovs-appctl -t SOCKET ovsdb-server/compact",
             )
 
 
-def _check_readable_database(database: DatabaseFacts) -> Iterator[FindingView]:
+def _check_readable_database(database: DatabaseFacts) -> Iterator[Fault]:
     """Report the faults of the cluster. Check the schema too, unless the cluster has an error."""
     cluster = database.cluster
     all_faults = () if cluster is None else tuple(faults(cluster, database.listening))
@@ -47,18 +50,20 @@ def _check_readable_database(database: DatabaseFacts) -> Iterator[FindingView]:
         # This host no longer has its cluster address, so the other members would wrongly appear faulty.
         shown_faults = tuple(find_local_faults(cluster))
     for fault in shown_faults:
-        yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
-    if not any(fault.level == "error" for fault in all_faults):
+        yield fault._replace(area="database", check="cluster")
+    if not any(fault.severity is Health.DOWN for fault in all_faults):
         yield _check_schema(database)
 
 
-def _check_schema(database: DatabaseFacts) -> FindingView:
+def _check_schema(database: DatabaseFacts) -> Fault:
     check = "intent database"
     served = database.served
     wanted = database.wanted
     if served == wanted:
-        return _finding(
-            check=check, level="ok", found=f"the database replies at {database.remote} (schema {served})"
+        return _fault(
+            check=check,
+            severity=Health.OK,
+            reason=f"the database replies at {database.remote} (schema {served})",
         )
     if parse_version(served or "0") > parse_version(wanted):  # A missing version counts as the oldest.
         remedy = "upgrade this host to the version of vswitchctl that converted the database"
@@ -70,8 +75,9 @@ def _check_schema(database: DatabaseFacts) -> FindingView:
     else:
         remedy = "upgrade the running database: sudo vswitchctl db upgrade"
     major_version_differs = served.partition(".")[0] != wanted.partition(".")[0]
-    return _finding(
-        check=check, level="error" if major_version_differs else "warning",
-        found=f"the database has schema {served}, but this version of vswitchctl uses schema {wanted}",
+    return _fault(
+        check=check,
+        severity=Health.DOWN if major_version_differs else Health.DEGRADED,
+        reason=f"the database has schema {served}, but this version of vswitchctl uses schema {wanted}",
         remedy=remedy,
-    )  # fmt: skip
+    )

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import FileFact, HostFacts
-from vswitchctl.model.views.doctor import FindingView, Level
+from vswitchctl.model.views.health import Health
 
 NON_OWNER_WRITE_BITS = 0o022
 NON_OWNER_READ_BITS = 0o044
@@ -17,44 +18,46 @@ NON_OWNER_READ_BITS = 0o044
 
 _RECOMMENDED_MODES = {"directory": 0o700, "socket": 0o600, "database": 0o600}
 
-_finding = partial(FindingView, area="files")
+_fault = partial(Fault, area="files")
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     existing_files = [file for file in facts.files if file.mode is not None]
     results = [_check_permissions(file) for file in existing_files]
-    problems = [finding for finding in results if finding is not None]
+    problems = [fault for fault in results if fault is not None]
     yield from problems
     if not problems:
-        yield _finding(
+        yield _fault(
             check="permissions",
-            level="ok",
-            found=f"{len(existing_files)} files and sockets are restricted to root",
+            severity=Health.OK,
+            reason=f"{len(existing_files)} files and sockets are restricted to root",
         )
 
 
-def _check_permissions(file: FileFact) -> FindingView | None:
+def _check_permissions(file: FileFact) -> Fault | None:
     mode = file.mode or 0
     if file.uid != 0:
-        return _finding(
-            check="permissions", level="error", found=f"{file.path} belongs to user {file.uid}",
+        return _fault(
+            check="permissions",
+            severity=Health.DOWN,
+            reason=f"{file.path} belongs to user {file.uid}",
             remedy=f"change the owner: chown root {file.path}",
-        )  # fmt: skip
+        )
     # Warn if users other than root can read a database file.
     # A readable socket is harmless, because connecting to it requires write permission (unix(7)).
     # A readable directory is harmless, because the files in it have their own permissions.
-    level: Level
+    severity: Health
     if mode & NON_OWNER_WRITE_BITS:
-        level = "error"
+        severity = Health.DOWN
         access = "write"
     elif file.kind == "database" and mode & NON_OWNER_READ_BITS:
-        level = "warning"
+        severity = Health.DEGRADED
         access = "read"
     else:
         return None
-    return _finding(
+    return _fault(
         check="permissions",
-        level=level,
-        found=f"users other than root can {access} the {file.kind} {file.path} (mode {mode:04o})",
+        severity=severity,
+        reason=f"users other than root can {access} the {file.kind} {file.path} (mode {mode:04o})",
         remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {file.path}",
     )

@@ -9,11 +9,12 @@ from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.text.plurals import counted
 
-_finding = partial(FindingView, area="foreign", level="warning")
+_fault = partial(Fault, area="foreign", severity=Health.DEGRADED)
 
 
 class _Effect(NamedTuple):
@@ -21,7 +22,7 @@ class _Effect(NamedTuple):
     is_harmful: bool
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     problems = [
         *_check_ports_and_qos(facts),
         *_check_mirrors(facts),
@@ -30,48 +31,48 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     ]
     yield from problems
     if not problems and "foreign objects" not in facts.unknown:
-        yield FindingView(
+        yield Fault(
             area="foreign",
             check="objects",
-            level="ok",
-            found="no other program has added objects to the bridges that vswitchctl manages",
+            severity=Health.OK,
+            reason="no other program has added objects to the bridges that vswitchctl manages",
         )
 
 
-def _check_ports_and_qos(facts: HostFacts) -> Iterator[FindingView]:
+def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
     for foreign in facts.foreign.objects:
         if foreign.kind == "port":
             port = f"{foreign.name} {foreign.detail}".rstrip()
-            yield _finding(
+            yield _fault(
                 check="ports",
-                found=f"port {port} is not managed by vswitchctl",
+                reason=f"port {port} is not managed by vswitchctl",
                 remedy=f"if you do not need the port, run: ovs-vsctl del-port {foreign.name}",
             )
         elif foreign.kind == "sflow":
-            yield _finding(
+            yield _fault(
                 check="sFlow",
-                found=f"bridge {foreign.name} has sFlow settings that vswitchctl did not create",
+                reason=f"bridge {foreign.name} has sFlow settings that vswitchctl did not create",
                 remedy=f"if you do not need these settings, run: ovs-vsctl clear Bridge {foreign.name} sflow",
             )
         elif foreign.kind == "qos":
-            yield _finding(
+            yield _fault(
                 check="QoS",
-                found=(
+                reason=(
                     f"port {foreign.name} has a QoS record that vswitchctl did not create: {foreign.detail}"
                 ),
                 remedy=f"if you do not need that QoS record, run: ovs-vsctl clear Port {foreign.name} qos",
             )
 
 
-def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
+def _check_mirrors(facts: HostFacts) -> Iterator[Fault]:
     for mirror in sorted(facts.switch.mirrors, key=lambda mirror: (mirror.bridge, mirror.name, mirror.uuid)):
         effect = _mirror_effect(mirror)
         owner = mirror.output_owner
         stored = facts.intent.get(owner.topology) if owner else None
-        yield _finding(
+        yield _fault(
             check="mirrors",
-            level="error" if effect.is_harmful else "warning",
-            found=effect.description,
+            severity=Health.DOWN if effect.is_harmful else Health.DEGRADED,
+            reason=effect.description,
             # Purge the datapath flows, or Open vSwitch 3.1 keeps using the deleted mirror.
             remedy="remove the mirror and the cached datapath flows: "
             f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
@@ -123,12 +124,12 @@ def _mirror_effect(mirror: MirrorFact) -> _Effect:
     return _Effect(text, is_harmful=False)
 
 
-def _check_flows_and_meters(facts: HostFacts) -> Iterator[FindingView]:
+def _check_flows_and_meters(facts: HostFacts) -> Iterator[Fault]:
     for bridge, count in sorted(facts.foreign.flows.items()):
         if count:
-            yield _finding(
+            yield _fault(
                 check="flows",
-                found=(
+                reason=(
                     f"bridge {bridge} has {counted(count, 'flow')} from other programs, which may "
                     "bypass the flows of vswitchctl"
                 ),
@@ -138,17 +139,18 @@ def _check_flows_and_meters(facts: HostFacts) -> Iterator[FindingView]:
             )
     for bridge, count in sorted(facts.foreign.meters.items()):
         if count:
-            yield _finding(
-                check="meters", found=f"bridge {bridge} has {counted(count, 'meter')} from other programs",
+            yield _fault(
+                check="meters",
+                reason=f"bridge {bridge} has {counted(count, 'meter')} from other programs",
                 remedy=f"to list the meters, run: vswitchctl meters {bridge}",
-            )  # fmt: skip
+            )
 
 
-def _check_tc_filters(facts: HostFacts) -> Iterator[FindingView]:
+def _check_tc_filters(facts: HostFacts) -> Iterator[Fault]:
     for device in sorted(facts.foreign.filtered):
-        yield _finding(
+        yield _fault(
             check="tc",
-            found=(
+            reason=(
                 f"device {device} has tc ingress filters, which process packets before Open vSwitch "
                 "receives them"
             ),

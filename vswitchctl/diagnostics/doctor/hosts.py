@@ -1,4 +1,4 @@
-"""Compare the hosts to detect separate databases (split brain) and clock skew."""
+"""Compare the hosts to detect separate databases (split brain), clock skew and releases that are too old."""
 
 from __future__ import annotations
 
@@ -7,10 +7,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import median_low
 from typing import Final
 
+from vswitchctl import __version__
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_socket_address
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.model.views.inventory import HostView
 
 MAX_CLOCK_SKEW: Final = 5.0
@@ -19,8 +23,8 @@ MAX_CLOCK_SKEW: Final = 5.0
 Synchronised clocks differ only by milliseconds, but a busy host can be slow to reply.
 """
 
-FILTERED_REPORTS: Final = "0.9.0"
-"""The first release whose members check the reports of the other hosts."""
+OLDEST_PEER_RELEASE: Final = "0.10.0"
+"""The oldest release that works in one cluster with this one, which is the previous release."""
 
 ID_DIGITS: Final = 4
 """Messages show only this many digits of a database cluster's UUID.
@@ -40,35 +44,49 @@ lacks.
 """
 
 
-def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
-    """Report split brain and clock skew between the hosts.
+def compare_hosts(
+    views: Sequence[HostView], registered: Iterable[StoredHost], asked: float, answered: float
+) -> tuple[FindingView, ...]:
+    """Report split brain and clock skew among `views`, and the `registered` hosts that are too old.
 
     `asked` and `answered` are timestamps from before and after the hosts were queried.
     """
-    views = tuple(hosts)
+    faults = (
+        *_check_databases(views),
+        *_check_clock_skew(views, asked, answered),
+        *_check_releases(registered),
+    )
+    return tuple(fault.as_finding() for fault in faults)
+
+
+def _check_databases(views: Iterable[HostView]) -> Iterator[Fault]:
     text = describe_split_brain({view.name: (view.database, view.address) for view in views})
     if text:
-        yield FindingView(
-            area="database", check="cluster", level="error", found=text, remedy=SPLIT_REMEDY,
-        )  # fmt: skip
-    yield from _check_clock_skew(views, asked, answered)
-    yield from _check_unfiltered_members(views)
+        yield Fault(
+            area="database",
+            check="cluster",
+            severity=Health.DOWN,
+            reason=text,
+            remedy=SPLIT_REMEDY,
+        )
 
 
-def _check_unfiltered_members(views: Sequence[HostView]) -> Iterator[FindingView]:
-    """Warn of members whose relay lets any host certificate write the reports of other hosts."""
-    members = (view for view in views if _is_cluster_uuid(view.database))
-    for view in members:
-        if view.version and parse_version(view.version) < parse_version(FILTERED_REPORTS):
-            yield FindingView(
+def _check_releases(hosts: Iterable[StoredHost]) -> Iterator[Fault]:
+    """Report the hosts that are too old. A registered release is known even if its host does not reply."""
+    for host in hosts:
+        if host.version and parse_version(host.version) < parse_version(OLDEST_PEER_RELEASE):
+            yield Fault(
                 area="database",
                 check="cluster",
-                level="warning",
-                found=(
-                    f"member {view.name} runs release {view.version}, so a stolen host certificate can "
-                    "rewrite the reports of other hosts through that member"
+                severity=Health.DOWN,
+                reason=(
+                    f"host {host.name} runs release {host.version}, which is too old to work with release "
+                    f"{__version__}"
                 ),
-                remedy=f"upgrade {view.name} to release {FILTERED_REPORTS} or later",
+                remedy=(
+                    f"upgrade {host.name} one release at a time, to at least {OLDEST_PEER_RELEASE}. If the "
+                    f"host no longer exists, run: vswitchctl cluster remove {host.name}"
+                ),
             )
 
 
@@ -137,7 +155,7 @@ def _strip_port(address: str) -> str:
     return split_socket_address(address).host.strip("[]")
 
 
-def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
+def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) -> Iterator[Fault]:
     """Yield a warning for each host whose clock differs from the median of all clocks.
 
     The comparison allows for the round-trip time of the request.
@@ -165,13 +183,13 @@ def _clock_offsets(views: Iterable[HostView], asked: float, answered: float) -> 
     return offsets
 
 
-def _skew_warning(host: str, skew: float, accurate_hosts: Iterable[str]) -> FindingView:
+def _skew_warning(host: str, skew: float, accurate_hosts: Iterable[str]) -> Fault:
     peers = ", ".join(accurate_hosts)
-    return FindingView(
+    return Fault(
         area="kernel",
         check="clock",
-        level="warning",
-        found=(
+        severity=Health.DEGRADED,
+        reason=(
             f"the clock of host {host} is {abs(skew):.0f} seconds ahead of the clock of {peers}"
             if skew > 0
             else f"the clock of host {host} is {abs(skew):.0f} seconds behind the clock of {peers}"

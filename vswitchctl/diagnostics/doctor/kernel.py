@@ -7,9 +7,10 @@ from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import check_connection_table
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
 """The daemon's systemd unit grants these capabilities. The bit numbers are from linux/capability.h."""
@@ -21,10 +22,10 @@ RP_FILTER_STRICT = "1"
 The kernel then drops a packet if the route back to its source uses another device.
 """
 
-_finding = partial(FindingView, area="kernel")
+_fault = partial(Fault, area="kernel")
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     kernel = facts.kernel
     yield _check_modules(kernel, _required_modules(facts))
     yield from _check_nat_helpers(facts)
@@ -64,26 +65,26 @@ def _required_modules(facts: HostFacts) -> set[str]:
     return needed
 
 
-def _check_modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
+def _check_modules(kernel: KernelFacts, needed: set[str]) -> Fault:
     missing = sorted(needed - kernel.loaded - kernel.found)
     if missing:
-        return _finding(
+        return _fault(
             check="modules",
-            level="warning",
-            found=f"these kernel modules are neither loaded nor installed: {', '.join(missing)}",
+            severity=Health.DEGRADED,
+            reason=f"these kernel modules are neither loaded nor installed: {', '.join(missing)}",
             remedy=f"run 'modprobe -a {' '.join(missing)}', or install the kernel's modules",
         )
-    return _finding(check="modules", level="ok", found=f"available: {', '.join(sorted(needed))}")
+    return _fault(check="modules", severity=Health.OK, reason=f"available: {', '.join(sorted(needed))}")
 
 
-def _check_nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
+def _check_nat_helpers(facts: HostFacts) -> Iterator[Fault]:
     missing = sorted(facts.kernel.missing_helper_modules)
     routers = (router for stored in facts.intent.values() for router in stored.topology.routers.values())
     if missing and "openvswitch" in _required_modules(facts) and any(router.outside for router in routers):
-        yield _finding(
+        yield _fault(
             check="NAT helpers",
-            level="warning",
-            found=(
+            severity=Health.DEGRADED,
+            reason=(
                 "FTP or TFTP transfers can fail through NAT, because the kernel cannot load these modules: "
                 f"{', '.join(missing)}"
             ),
@@ -91,49 +92,51 @@ def _check_nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _check_capabilities(kernel: KernelFacts) -> FindingView:
+def _check_capabilities(kernel: KernelFacts) -> Fault:
     missing = [name for name, bit in CAPABILITIES.items() if not kernel.capabilities & (1 << bit)]
     if missing:
-        return _finding(
+        return _fault(
             check="capabilities",
-            level="error",
-            found=f"the process lacks these capabilities: {', '.join(missing)}",
+            severity=Health.DOWN,
+            reason=f"the process lacks these capabilities: {', '.join(missing)}",
             remedy="run vswitchctl as root, and check CapabilityBoundingSet in the systemd unit file",
         )
-    return _finding(
-        check="capabilities", level="ok", found="vswitchctl has permission to create devices and namespaces"
+    return _fault(
+        check="capabilities",
+        severity=Health.OK,
+        reason="vswitchctl has permission to create devices and namespaces",
     )
 
 
-def _check_clock(kernel: KernelFacts) -> FindingView:
+def _check_clock(kernel: KernelFacts) -> Fault:
     when = f"{datetime.fromtimestamp(kernel.now, UTC):%Y-%m-%d %H:%M:%SZ}"
     if kernel.now < kernel.built:
-        return _finding(
+        return _fault(
             check="clock",
-            level="error",
-            found=f"the clock shows {when}, which is before this version of vswitchctl was built",
+            severity=Health.DOWN,
+            reason=f"the clock shows {when}, which is before this version of vswitchctl was built",
             remedy="set the clock, and enable time synchronisation: timedatectl set-ntp true",
         )
     if kernel.synchronised is False:
-        return _finding(
+        return _fault(
             check="clock",
-            level="warning",
-            found=f"the clock shows {when} and is not synchronised",
+            severity=Health.DEGRADED,
+            reason=f"the clock shows {when} and is not synchronised",
             remedy=(
                 "synchronise the clock with chrony or 'timedatectl set-ntp true', because certificates and "
                 "logs depend on the correct time"
             ),
         )
-    return _finding(check="clock", level="ok", found=when)
+    return _fault(check="clock", severity=Health.OK, reason=when)
 
 
-def _check_sysctls(facts: HostFacts) -> Iterator[FindingView]:
+def _check_sysctls(facts: HostFacts) -> Iterator[Fault]:
     kernel = facts.kernel
     if kernel.sysctls.get(RP_FILTER) == RP_FILTER_STRICT and "tun" in _node_kinds(facts.intent):
-        yield _finding(
+        yield _fault(
             check="sysctls",
-            level="warning",
-            found=(
+            severity=Health.DEGRADED,
+            reason=(
                 f"strict reverse path filtering is enabled ({RP_FILTER} = 1). The host drops a "
                 "packet from a TUN device if the route back to the packet's source uses another "
                 "device"
@@ -141,4 +144,6 @@ def _check_sysctls(facts: HostFacts) -> Iterator[FindingView]:
             remedy=f"use loose reverse path filtering: sysctl -w {RP_FILTER}=2",
         )
     else:
-        yield _finding(check="sysctls", level="ok", found="no sysctl setting interferes with the networks")
+        yield _fault(
+            check="sysctls", severity=Health.OK, reason="no sysctl setting interferes with the networks"
+        )

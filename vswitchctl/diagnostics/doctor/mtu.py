@@ -11,16 +11,17 @@ from itertools import starmap
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import Device, HostFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.graph.mtu import find_mtu_problems
 from vswitchctl.topology.graph.paths import Hop, compute_paths, network_shape, pair, wires
 
-_finding = partial(FindingView, area="paths")
+_fault = partial(Fault, area="paths")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +34,13 @@ class RequiredMtu:
     networks: tuple[str, ...]
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     if "devices" in facts.unknown:
         return
     checked_count = 0
     all_ok = True
     for _, stored in sorted(facts.intent.items()):
-        oversized: list[FindingView] = []
+        oversized: list[Fault] = []
         if not facts.only_errors:
             oversized += _check_interface_mtus(stored)
             oversized += _check_vm_mtus(stored, facts.nics)
@@ -55,10 +56,10 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         for requirement in unmet:
             yield _report_small_mtu(stored, requirement, facts.mtus[requirement.device])
     if all_ok:
-        yield _finding(
+        yield _fault(
             check="MTU",
-            level="ok",
-            found=f"every device has a large enough MTU for its network (devices checked: {checked_count})",
+            severity=Health.OK,
+            reason=f"every device has a large enough MTU for its network (devices checked: {checked_count})",
         )
 
 
@@ -105,16 +106,16 @@ def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
     return networks
 
 
-def _report_small_mtu(stored: Stored, requirement: RequiredMtu, mtu: int) -> FindingView:
+def _report_small_mtu(stored: Stored, requirement: RequiredMtu, mtu: int) -> Fault:
     namespace, device = requirement.device
     location = f"{device} in namespace {namespace}" if namespace else device
     ip_command = f"ip -n {namespace}" if namespace else "ip"
     noun = "network" if len(requirement.networks) == 1 else "each of the networks"
     consumer = f"{noun} {', '.join(requirement.networks)}" if requirement.networks else "the device"
-    return _finding(
+    return _fault(
         check="MTU",
-        level="error",
-        found=f"device {location} has an MTU of {mtu} bytes, but {consumer} needs {requirement.mtu} bytes",
+        severity=Health.DOWN,
+        reason=f"device {location} has an MTU of {mtu} bytes, but {consumer} needs {requirement.mtu} bytes",
         remedy=(
             f"run '{ip_command} link set {device} mtu {requirement.mtu}', or give the network a smaller 'mtu'"
         ),
@@ -124,16 +125,16 @@ def _report_small_mtu(stored: Stored, requirement: RequiredMtu, mtu: int) -> Fin
     )
 
 
-def _check_interface_mtus(stored: Stored) -> Iterator[FindingView]:
+def _check_interface_mtus(stored: Stored) -> Iterator[Fault]:
     topology = stored.topology
     for end, interface in topology.endpoints().items():
         mtu = topology.networks[interface.network].mtu
         if topology.endpoint_mtu(end) > mtu:
             entity = Section.INTERFACES.id(end)
-            yield _finding(
+            yield _fault(
                 check="MTU",
-                level="warning",
-                found=(
+                severity=Health.DEGRADED,
+                reason=(
                     f"interface {end} has an MTU of {topology.endpoint_mtu(end)} bytes, but its network "
                     f"carries only {mtu} bytes"
                 ),
@@ -144,10 +145,15 @@ def _check_interface_mtus(stored: Stored) -> Iterator[FindingView]:
             )
 
 
-def _check_vm_mtus(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[FindingView]:
+def _check_vm_mtus(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[Fault]:
     for entity, problem, remedy in find_mtu_problems(stored.topology, lambda key: nics.get(key, 0)):
         end = Section.INTERFACES.name_of(entity)
-        yield _finding(
-            check="MTU", level="warning", found=f"{end}: {problem}", remedy=remedy,
-            topology=stored.topology.name, entity=entity, source=stored.sources.get(entity),
-        )  # fmt: skip
+        yield _fault(
+            check="MTU",
+            severity=Health.DEGRADED,
+            reason=f"{end}: {problem}",
+            remedy=remedy,
+            topology=stored.topology.name,
+            entity=entity,
+            source=stored.sources.get(entity),
+        )

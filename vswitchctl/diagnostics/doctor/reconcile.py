@@ -1,29 +1,33 @@
-"""Report topologies that do not compile, reconcile loops that hang and background tasks that fail."""
+"""Report topologies that do not compile, refused flows, loops that hang and background tasks that fail."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import whole_topology
-from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.model.views.health import processes_cause
+from vswitchctl.model.views.health import Health, processes_cause
+from vswitchctl.reconcile.flow_dry_run import refused_flows
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
 from vswitchctl.runtime.worker import failing_tasks
 
 
-def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:
+def compile_faults(loop: LoopHandle) -> Iterator[Fault]:
     """Yield an error for each topology that does not compile, on this host or on a remote switch."""
     for name, outcome in sorted(loop.snapshot().last_pass.outcomes.items()):
         reason = outcome.failures.get(whole_topology(name))
         if reason is not None:
-            yield FindingView(
+            yield Fault(
                 area="daemon",
                 check="compiler",
-                level="error",
+                severity=Health.DOWN,
                 topology=name,
-                found=(
+                reason=(
                     f"no changes are applied to topology '{name}', because it {reason}. The existing "
                     "devices and flows are kept"
                 ),
@@ -36,23 +40,48 @@ def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:
             )
 
 
-def task_findings(host: str) -> Iterator[FindingView]:
+def refusal_faults(loop: LoopHandle, intent: Intent) -> list[Fault]:
+    """Return an error for the flows that Open vSwitch refused to install."""
+    faults = []
+    # Ignore errors here, because an unreachable switch is reported separately.
+    with suppress(VswitchctlError), loop.paused():
+        for name, stored in sorted(intent.items()):
+            for refused in refused_flows(loop, stored):
+                entity, source = refused.entities[0]
+                fault = Fault(
+                    area="switch",
+                    check="refused flows",
+                    severity=Health.DOWN,
+                    reason=refused.found,
+                    remedy=refused.remedy,
+                    topology=name,
+                    entity=entity,
+                    source=source,
+                )
+                faults.append(fault)
+    return faults
+
+
+def task_faults(host: str) -> Iterator[Fault]:
     """Yield a warning for each background task of this daemon that keeps failing."""
     for problem in failing_tasks():
-        yield FindingView(
+        yield Fault(
             area="daemon",
             check="background tasks",
-            level="warning",
-            found=problem,
+            severity=Health.DEGRADED,
+            reason=problem,
             remedy="the daemon retries the task. To find the cause, read its log: journalctl -u vswitchctl",
             cause=processes_cause(host),
         )
 
 
-def hang_findings(loop: LoopHandle) -> Iterator[FindingView]:
+def hang_faults(loop: LoopHandle) -> Iterator[Fault]:
     """Yield an error for each reconcile loop that hangs, on this host or for a remote switch."""
     for host, hang in loop.hangs().items():
-        yield FindingView(
-            area="daemon", check="reconcile loop", level="error", remedy=REMEDY,
-            found=f"{host}: {hang.reason} (no progress for {time.monotonic() - hang.since:.0f} seconds)",
-        )  # fmt: skip
+        yield Fault(
+            area="daemon",
+            check="reconcile loop",
+            severity=Health.DOWN,
+            remedy=REMEDY,
+            reason=f"{host}: {hang.reason} (no progress for {time.monotonic() - hang.since:.0f} seconds)",
+        )

@@ -16,7 +16,6 @@ from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.part_counts import count_hidden_parts, count_parts
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.diagnostics.health.status_subject import Subject
-from vswitchctl.drivers.dnsmasq.instance import process_name
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_link_number
 from vswitchctl.model.state.intent import Intent
@@ -27,9 +26,6 @@ from vswitchctl.model.views.inventory import PartView
 from vswitchctl.model.views.status import ProblemView, Severity, StatusView
 
 SEVERITIES: Final = ("down", "degraded", "unknown")
-
-SWITCH_CHECKS: Final = frozenset({"ovs-vswitchd", "Open vSwitch database"})
-"""The `vswitchctl doctor` checks that duplicate the daemon's health check of Open vSwitch."""
 
 
 class _HostEntity(NamedTuple):
@@ -64,16 +60,17 @@ def site_status(
     stopped_switches = {fault.host for fault in faults if fault.is_about_open_vswitch}
     faulty_entities = {_HostEntity(fault.host, fault.topology, fault.entity) for fault in faults}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
-    distinct_findings = _without_dhcp_duplicates(findings, faults)
+    # A finding with a cause describes a faulty part, which is among the faults already.
+    distinct_findings = [finding for finding in findings if not finding.cause]
     parts_with_switch = [part for part in parts if part.host not in stopped_switches]
     problems = [
         *group_faults(faults),
         *_sync_problems(parts_with_switch, faulty_entities),
-        *_doctor_problems(distinct_findings, stopped_switches),
+        *_doctor_problems(distinct_findings),
     ]
     names = set(topologies)
     not_in_sync = {part.topology for part in parts if part.status is not Status.IN_SYNC} | silent_topologies
-    warnings = [finding for finding in distinct_findings if finding.level == "warning" and not finding.cause]
+    warnings = [finding for finding in distinct_findings if finding.level == "warning"]
     return StatusView(
         healthy=not problems,
         problems=tuple(sorted(problems, key=lambda problem: SEVERITIES.index(problem.severity))),
@@ -82,19 +79,6 @@ def site_status(
         warnings=len(warnings),
         warning_checks=_hosts_by_check(warnings),
     )
-
-
-def _without_dhcp_duplicates(
-    findings: Iterable[FindingView], faults: Iterable[HealthView]
-) -> list[FindingView]:
-    """Remove the findings of `doctor` about a failed dnsmasq that the health monitor also reports."""
-    # The `check` of such a finding is the name of the dnsmasq process.
-    stopped_services = {
-        (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
-        for fault in faults
-        if fault.kind == "dhcp"
-    }
-    return [finding for finding in findings if (finding.host, finding.check) not in stopped_services]
 
 
 def _hosts_by_check(findings: Iterable[FindingView]) -> dict[str, tuple[str, ...]]:
@@ -227,14 +211,11 @@ def _sync_problem(topology: str, status: Status, reason: str, hosts: tuple[str, 
     )
 
 
-def _doctor_problems(findings: Iterable[FindingView], stopped_switches: Set[str]) -> Iterator[ProblemView]:
+def _doctor_problems(findings: Iterable[FindingView]) -> Iterator[ProblemView]:
     """Yield the errors that only `vswitchctl doctor` detects, such as an expired certificate."""
     errors_by_text: dict[tuple[str, str], list[FindingView]] = defaultdict(list)
     for finding in findings:
-        repeats_health = finding.cause or (
-            finding.host in stopped_switches and finding.check in SWITCH_CHECKS
-        )
-        if finding.level == "error" and not repeats_health:
+        if finding.level == "error":
             errors_by_text[finding.check, finding.found].append(finding)
     for (check, text), errors in errors_by_text.items():
         first = errors[0]

@@ -10,29 +10,28 @@ from functools import partial
 from ipaddress import ip_network
 
 from vswitchctl.model.document.spellings import ends_in_zero, probable_length
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.topology import Namespace, Topology
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
-_finding = partial(FindingView, area="paths", check="subnets")
+_fault = partial(Fault, area="paths", check="subnets")
 
 
-def findings(facts: HostFacts) -> Iterator[FindingView]:
+def find_faults(facts: HostFacts) -> Iterator[Fault]:
     """Warn about prefixes such as 10.9.0.0/32, which were probably meant as whole subnets.
 
     The prefix is not corrected automatically, because only the topology's author knows the intended length.
     """
-    if facts.only_errors:
-        return
     for name, stored in sorted(facts.intent.items()):
         for location, cidr in _list_prefixes(stored.topology):
             network = ip_network(cidr)
             if network.prefixlen == network.max_prefixlen and ends_in_zero(network.network_address):
                 address = network.network_address
                 subnet = f"{address}/{probable_length(address)}"
-                yield _finding(
-                    level="warning",
-                    found=(
+                yield _fault(
+                    severity=Health.DEGRADED,
+                    reason=(
                         f"topology '{name}' uses the value {cidr} in {location}. This value is a single "
                         "address and not a subnet"
                     ),

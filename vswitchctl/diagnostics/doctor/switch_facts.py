@@ -38,16 +38,17 @@ The Port table can be large, so these columns are read only if a managed bridge 
 """
 
 
-def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
-    """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
-    appctl = Unixctl(rundir, REPLY_TIMEOUT)
-    vswitchd_error = ""
+def switch_facts(remote: str, rundir: Path, vswitchd_error: str = "") -> SwitchFacts:
+    """Read the state of Open vSwitch. Connection errors are stored in the result and not raised.
+
+    With `vswitchd_error`, ovs-vswitchd is known to be stopped, and is not asked again.
+    """
     connections = None
-    try:
-        appctl("version")
-        connections = _read_conntrack_usage(appctl)
-    except (Unreachable, UserError) as error:
-        vswitchd_error = error.message
+    if not vswitchd_error:
+        try:
+            connections = _read_conntrack_usage(Unixctl(rundir, REPLY_TIMEOUT))
+        except Unreachable as error:
+            vswitchd_error = error.message
     try:
         tables = select(remote, "Open_vSwitch", COLUMNS, REPLY_TIMEOUT)
         has_mirrors = any(row["mirrors"] and _owner(row) for row in tables["Bridge"])

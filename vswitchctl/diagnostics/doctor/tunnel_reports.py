@@ -5,20 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.hosts import TunnelReport
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 
 
-def foreign_report_findings(reports: Iterable[TunnelReport]) -> Iterator[FindingView]:
+def foreign_report_faults(reports: Iterable[TunnelReport]) -> Iterator[Fault]:
     """Yield one warning for each host and topology. `reports` must be sorted."""
     for (host, topology), own_reports in groupby(reports, lambda report: (report.host, report.topology)):
         first, *others = own_reports
-        yield FindingView(
+        yield Fault(
             area="database",
             check="reports",
-            level="warning",
+            severity=Health.DEGRADED,
             topology=topology,
-            found=(
+            reason=(
                 f"host {host} reports that the tunnel between {first.a} and {first.b} has failed, but "
                 "manages neither bridge, so all hosts ignore the report"
                 + (f" and {len(others)} more of its kind" if others else "")

@@ -7,13 +7,14 @@ from functools import partial
 
 from vswitchctl.compiler.libvirt_protection import NEXT_START_WARNING, find_unprotected_interfaces
 from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import LinuxBridge, Topology, Vm
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.graph.paths import wires
 
-_finding = partial(FindingView, area="libvirt", level="warning")
+_fault = partial(Fault, area="libvirt", severity=Health.DEGRADED)
 
 
 LearnedMacPorts = Mapping[str, Mapping[str, str]]
@@ -23,7 +24,7 @@ Ports that vswitchctl manages are omitted.
 """
 
 
-def findings(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPorts) -> Iterator[FindingView]:
+def find_faults(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPorts) -> Iterator[Fault]:
     for stored in intent.values():
         local = local_part(stored.topology, host, stored.home)
         yield from _check_renamed_vms(local, vms)
@@ -31,18 +32,18 @@ def findings(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPorts) 
         for end, lost_protection in find_unprotected_interfaces(local, vms):
             subject = f"{local.name}/interfaces/{end}: {lost_protection.what}"
             remedy = f"{lost_protection.remedy}. {NEXT_START_WARNING[0].upper()}{NEXT_START_WARNING[1:]}"
-            yield _finding(check="protection", found=subject, remedy=remedy)
+            yield _fault(check="protection", reason=subject, remedy=remedy)
 
 
-def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
+def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[Fault]:
     for name, node in local.nodes.items():
         if not isinstance(node, Vm) or node.domain in vms.domains:
             continue
         domain = next(filter(None, (vms.names.get(mac) for mac in node.nics)), "")
         if domain:
-            yield _finding(
+            yield _fault(
                 check="renamed",
-                found=(
+                reason=(
                     f"node '{name}' of topology '{local.name}' refers to domain '{node.domain}', which "
                     f"does not exist in libvirt. Domain '{domain}' has the same MAC address, so the VM "
                     "was possibly renamed. The VM is not connected to its network"
@@ -54,7 +55,7 @@ def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
             )
 
 
-def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPorts) -> Iterator[FindingView]:
+def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPorts) -> Iterator[Fault]:
     """Warn if an unmanaged device on a Linux bridge uses the MAC address of a topology interface."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():
@@ -64,9 +65,9 @@ def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPo
             mac = stored.topology.endpoint_mac(end)
             port = learned[node.device or bridge].get(mac)
             if interface.network == node.network and port and attached[node.network].get(end) != bridge:
-                yield _finding(
+                yield _fault(
                     check="doubled",
-                    found=(
+                    reason=(
                         f"interface '{end}' of topology '{local.name}' has the MAC address {mac}, but "
                         "another device uses the same address and therefore receives no replies. That "
                         f"device is connected to port '{port}' of Linux bridge '{bridge}'"

@@ -28,3 +28,8 @@ def dhcp_cause(host: str, topology: str, network: str) -> str:
 def range_cause(topology: str, network: str) -> str:
     """Return the root cause ID that means "this network has no free IP addresses"."""
     return f"address-range:{topology}/{network}"
+
+
+def observation_cause(host: str, kind: str) -> str:
+    """Return the root cause ID that means "the check of this kind of part has failed or timed out"."""
+    return f"observation:{host}:{kind}"

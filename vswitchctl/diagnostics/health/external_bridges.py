@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, is_applied
+from vswitchctl.diagnostics.health.check import HealthSnapshot, is_applied
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.topology import LinuxBridge, Namespace
-from vswitchctl.model.views.health import MISSING_BRIDGE, MISSING_NAMESPACE, Health, HealthView
+from vswitchctl.model.views.health import MISSING_BRIDGE, MISSING_NAMESPACE, Health
 
 
-def observe_external_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_external_bridges(snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Yield a fault for each external bridge or namespace for which the last reconcile pass has waited."""
     for name, stored in snapshot.intent.items():
         if not is_applied(name, snapshot.intent, snapshot.last_pass):
@@ -20,30 +21,34 @@ def observe_external_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
             node = stored.topology.nodes.get(node_name)
             if isinstance(node, LinuxBridge) and node.external and remark.status == "pending":
                 device = node.device or node_name
-                yield HealthView(
+                yield Fault(
                     kind="switch",
                     name=device,
                     topology=name,
                     entity=owner.entity,
                     source=stored.source(owner.entity),
-                    health=Health.DEGRADED,
+                    severity=Health.DEGRADED,
                     reason=f"the Linux bridge {device} does not exist on host {snapshot.host}, "
                     f"so network {node.network} does not reach it",
                     remedy="Create the bridge, or start the libvirt network to which it belongs. "
                     "If you no longer need the bridge, remove its node from the file.",
                     cause=f"{MISSING_BRIDGE}{snapshot.host}:{device}",
+                    area="paths",
+                    check="Linux bridges",
                 )
             elif isinstance(node, Namespace) and node.external and remark.status == "pending":
-                yield HealthView(
+                yield Fault(
                     kind="switch",
                     name=node_name,
                     topology=name,
                     entity=owner.entity,
                     source=stored.source(owner.entity),
-                    health=Health.DEGRADED,
+                    severity=Health.DEGRADED,
                     reason=f"the external namespace {node_name} does not exist on host {snapshot.host}, "
                     "so its interfaces are not connected",
                     remedy="If you no longer need the namespace, remove its node from the file. Otherwise, "
                     f"start its program, and run: ip netns attach {node_name} PID",
                     cause=f"{MISSING_NAMESPACE}{snapshot.host}:{node_name}",
+                    area="paths",
+                    check="external namespaces",
                 )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.events import NewEvent
 
 FaultKey = tuple[str | int, ...]
@@ -19,8 +19,8 @@ The first item names the kind of fault, so the keys of different detectors canno
 """
 
 
-class LastingFault(NamedTuple):
-    """An ongoing fault. The daemon logs one event when it starts and another when it ends.
+class EventSpan(NamedTuple):
+    """The events with which the start and the end of a fault are recorded.
 
     `gauge` is the name of a metric that is 1 while the fault lasts.
     """
@@ -37,9 +37,9 @@ class Detection:
 
     events: Mapping[FaultKey, NewEvent] = field(default_factory=dict)
     """`events` holds the event to log for each detected fault. The daemon skips duplicate events."""
-    lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
-    findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """This callback returns the errors and warnings that `vswitchctl doctor` shows for the faults.
+    spans: Mapping[FaultKey, EventSpan] = field(default_factory=dict)
+    faults: Callable[[Sequence[Fault]], Iterable[Fault]] = lambda _: ()
+    """This callback returns the faults.
 
     Its argument holds the results of the previous checks.
     """

@@ -8,9 +8,8 @@ from typing import ClassVar
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.health.check import Check
 from vswitchctl.diagnostics.health.fault_detectors import FaultDetector
-from vswitchctl.diagnostics.health.observer import Observer
-from vswitchctl.diagnostics.health.uplinks import UplinkJudge
 from vswitchctl.diagnostics.inventory.mac_table import MacTableService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.feature import Hooks
@@ -35,12 +34,9 @@ class HealthSources:
 
 @dataclass(frozen=True, slots=True)
 class FeatureHealth:
-    """The health checks that one feature adds to the daemon. The checks may share state."""
+    """The checks that one feature adds. They may share state."""
 
-    observers: tuple[Observer, ...] = ()
-    extensions: tuple[Observer, ...] = ()
-    """These checks add faults to the results of the existing observer that has the same `kinds`."""
-    uplink_judges: tuple[UplinkJudge, ...] = ()
+    checks: tuple[Check, ...] = ()
     fault_detectors: tuple[FaultDetector, ...] = ()
 
 
@@ -48,7 +44,7 @@ class FeatureHealth:
 class HealthHooks(Hooks):
     """The hook that creates a feature's health checks.
 
-    The daemon calls `create` once at startup. `create` must not perform I/O.
+    `create` is called once, also by `doctor` while the daemon is stopped, and must not perform I/O.
     """
 
     module: ClassVar[str] = "health"

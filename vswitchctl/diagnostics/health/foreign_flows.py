@@ -4,22 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
-from vswitchctl.model.views.health import FOREIGN_FLOWS, Health, HealthView
+from vswitchctl.diagnostics.health.check import HealthSnapshot
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.views.health import FOREIGN_FLOWS, Health
 from vswitchctl.text.plurals import counted
 
 
-def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Yield a fault for each bridge on which the last reconcile pass has seen foreign flows."""
     bridges = snapshot.last_pass.desired.ovs.bridges
     for name, count in sorted(snapshot.last_pass.foreign_flows.items()):
         if name in bridges:
-            yield HealthView(
+            yield Fault(
                 kind="switch",
                 name=name,
                 topology=bridges[name].owner.topology,
                 entity=bridges[name].owner.entity,
-                health=Health.DEGRADED,
+                severity=Health.DEGRADED,
                 reason=f"bridge {name} of host {snapshot.host} has {counted(count, 'flow')} from other "
                 "programs, which may bypass tenant isolation and ACLs",
                 remedy=foreign_flow_remedy(name, snapshot.host),

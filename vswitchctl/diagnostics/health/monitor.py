@@ -1,6 +1,6 @@
-"""Run the health checks of a host on request, and cache their results.
+"""Run the checks of a host, and cache the results for its parts.
 
-All health reports of a host come from this module.
+The health routes, `status`, `doctor` and the metrics all get the faults of a host from this module.
 """
 
 from __future__ import annotations
@@ -8,14 +8,17 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future, wait
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.diagnostics.health.causes import observation_cause
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, Needs
+from vswitchctl.errors import RetryableError, VswitchctlError
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health, HealthView, host_cause, switch_cause
 from vswitchctl.runtime.time_scale import scaled
 
@@ -46,126 +49,150 @@ class _Observation:
     generations: Mapping[str, int]
     deadline: float
     subject: object = None
-    views: Future[tuple[HealthView, ...]] = field(default_factory=Future)
+    faults: Future[tuple[Fault, ...]] = field(default_factory=Future)
     finished_at: float = 0.0
 
-    def is_reusable(self, observer: Observer, pass_number: int) -> bool:
-        if not self.views.done():
+    def is_reusable(self, check: Check, pass_number: int) -> bool:
+        if not self.faults.done():
             return True
         is_recent = time.monotonic() - self.finished_at < CACHE_INTERVAL
-        return observer.is_cached and is_recent and pass_number == self.pass_number
+        return check.is_cached and is_recent and pass_number == self.pass_number
 
-    def outlasts_change(self, observer: Observer, snapshot: HealthSnapshot) -> bool:
+    def outlasts_change(self, check: Check, snapshot: HealthSnapshot) -> bool:
         """Check whether this finished run is from before a change that cannot have affected its result."""
         if self.subject is None or time.monotonic() - self.finished_at >= MAX_UNAFFECTED_AGE:
             return False
         # A run that began after the change may have probed a host that had not applied it yet.
         if self.generations == _generations(snapshot):
             return False
-        if any(view.health in (Health.UNKNOWN, Health.UNCHECKED) for view in self.views.result()):
+        if any(fault.severity in (Health.UNKNOWN, Health.UNCHECKED) for fault in self.faults.result()):
             return False
-        return self.subject == observer.subject(snapshot)
+        return self.subject == check.subject(snapshot)
 
 
 class HealthMonitor:
-    """Reports the health of this host's network components. The class is thread-safe."""
+    """Runs the checks of this host. The class is thread-safe."""
 
-    def __init__(self, snapshot: Callable[[], HealthSnapshot], observers: Iterable[Observer]) -> None:
+    def __init__(self, snapshot: Callable[[], HealthSnapshot], checks: Iterable[Check]) -> None:
         self._snapshot = snapshot
-        self._observers = sorted(observers, key=lambda observer: observer.order)
+        ordered = sorted(checks, key=lambda check: check.order)
+        self._host_checks = [check for check in ordered if not check.kinds]
+        self._part_checks = _join_by_kinds(check for check in ordered if check.kinds)
         self._lock = threading.Lock()
-        self._observations: dict[Observer, _Observation] = {}
-        self._previous: dict[Observer, _Observation] = {}
+        self._observations: dict[Check, _Observation] = {}
+        self._previous: dict[Check, _Observation] = {}
         """The run before each of `_observations`, which has always finished."""
 
-    def views(
-        self, kinds: Collection[PartKind] = (), *, after_change: bool = False
-    ) -> tuple[HealthView, ...]:
+    def inspect(self, facts: HostFacts, available: Needs) -> Iterator[Fault]:
+        """Run the checks of the host's configuration. With `facts.only_errors`, run the continuous ones."""
+        snapshot = replace(self._snapshot(), facts=facts)
+        for check in self._host_checks:
+            if check.needs <= available and (check.is_continuous or not facts.only_errors):
+                try:
+                    yield from check.run(snapshot)
+                except RetryableError as error:  # Another check reports what does not reply.
+                    LOG.debug("skipped a check: %s", error)
+
+    def views(self, kinds: Collection[str] = (), *, after_change: bool = False) -> tuple[HealthView, ...]:
+        return tuple(fault.as_health() for fault in self.faults(kinds, after_change=after_change))
+
+    def faults(self, kinds: Collection[str] = (), *, after_change: bool = False) -> tuple[Fault, ...]:
         """Return the health of this host's components, optionally only for the given `kinds`.
 
         A check that fails or exceeds OBSERVATION_TIMEOUT gives the state 'unknown'. With `after_change`, a
         check that the latest change of a topology cannot have affected gives its result from before it.
         """
         snapshot = self._snapshot()
-        observers = [
-            observer for observer in self._observers if not kinds or not set(observer.kinds).isdisjoint(kinds)
-        ]
+        checks = [check for check in self._part_checks if not kinds or not set(check.kinds).isdisjoint(kinds)]
         observations = {}
         with self._lock:
-            for observer in observers:
-                unaffected = self._find_unaffected(observer, snapshot) if after_change else None
-                observations[observer] = unaffected or self._start(observer, snapshot)
-        views: list[HealthView] = []
-        for observer, observation in observations.items():
-            if wait([observation.views], max(0.0, observation.deadline - time.monotonic())).done:
-                views += observation.views.result()
+            for check in checks:
+                unaffected = self._find_unaffected(check, snapshot) if after_change else None
+                observations[check] = unaffected or self._start(check, snapshot)
+        faults: list[Fault] = []
+        for check, observation in observations.items():
+            if wait([observation.faults], max(0.0, observation.deadline - time.monotonic())).done:
+                faults += observation.faults.result()
             else:
                 reason = f"the health check did not finish within {OBSERVATION_TIMEOUT:g} seconds"
-                views += _unknown_parts(observer, snapshot, reason)
-        return tuple(view for view in views if not kinds or view.kind in kinds)
+                faults += _unknown_parts(check, snapshot, reason)
+        return tuple(fault for fault in faults if not kinds or fault.kind in kinds)
 
-    def _find_unaffected(self, observer: Observer, snapshot: HealthSnapshot) -> _Observation | None:
+    def _find_unaffected(self, check: Check, snapshot: HealthSnapshot) -> _Observation | None:
         """Return the last finished run of a check, if its result still stands after a change."""
-        last = self._observations.get(observer)
-        if last is not None and not last.views.done():
-            last = self._previous.get(observer)
-        return last if last is not None and last.outlasts_change(observer, snapshot) else None
+        last = self._observations.get(check)
+        if last is not None and not last.faults.done():
+            last = self._previous.get(check)
+        return last if last is not None and last.outlasts_change(check, snapshot) else None
 
-    def _start(self, observer: Observer, snapshot: HealthSnapshot) -> _Observation:
+    def _start(self, check: Check, snapshot: HealthSnapshot) -> _Observation:
         """Start a health check in a new thread, unless it is already running or has a cached result."""
-        observation = self._observations.get(observer)
-        if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
+        observation = self._observations.get(check)
+        if observation is None or not observation.is_reusable(check, snapshot.last_pass.number):
             if observation is not None:
-                self._previous[observer] = observation
+                self._previous[check] = observation
             observation = _Observation(
                 pass_number=snapshot.last_pass.number,
                 generations=_generations(snapshot),
                 deadline=time.monotonic() + OBSERVATION_TIMEOUT,
             )
-            self._observations[observer] = observation
-            arguments = (observer, snapshot, observation)
+            self._observations[check] = observation
+            arguments = (check, snapshot, observation)
             threading.Thread(target=_observe, args=arguments, name="health", daemon=True).start()
         return observation
+
+
+def _join_by_kinds(checks: Iterable[Check]) -> list[Check]:
+    """Make one check of all that report on the same kinds. It has the options of the first."""
+    joined: dict[tuple[PartKind, ...], Check] = {}
+    for check in checks:
+        first = joined.get(check.kinds)
+        joined[check.kinds] = check if first is None else _extend(first, check)
+    return list(joined.values())
+
+
+def _extend(first: Check, second: Check) -> Check:
+    return replace(first, run=lambda snapshot: (*first.run(snapshot), *second.run(snapshot)))
 
 
 def _generations(snapshot: HealthSnapshot) -> dict[str, int]:
     return {name: stored.generation for name, stored in snapshot.intent.items()}
 
 
-def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observation) -> None:
+def _observe(check: Check, snapshot: HealthSnapshot, observation: _Observation) -> None:
     try:
-        observation.subject = observer.subject(snapshot)
-        views = tuple(_fill_in_defaults(view, snapshot) for view in observer.observe(snapshot))
+        observation.subject = check.subject(snapshot)
+        faults = tuple(_fill_in_defaults(fault, snapshot) for fault in check.run(snapshot))
     except (VswitchctlError, OSError) as error:
-        views = _unknown_parts(observer, snapshot, str(error))
+        faults = _unknown_parts(check, snapshot, str(error))
     except Exception as error:  # A bug in one health check must not hide the results of other checks.
-        LOG.exception("a defect in vswitchctl stopped the health check '%s'", observer.kinds[0])
-        views = _unknown_parts(observer, snapshot, f"vswitchctl has a defect ({type(error).__name__})")
+        LOG.exception("a defect in vswitchctl stopped the health check '%s'", check.kinds[0])
+        faults = _unknown_parts(check, snapshot, f"vswitchctl has a defect ({type(error).__name__})")
     observation.finished_at = time.monotonic()
-    observation.views.set_result(views)
+    observation.faults.set_result(faults)
 
 
-def _fill_in_defaults(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
+def _fill_in_defaults(fault: Fault, snapshot: HealthSnapshot) -> Fault:
     """Fill in the `host`, `source` and `cause` fields of a health report if they are empty."""
-    stored = snapshot.intent.get(view.topology)
-    host = view.host or snapshot.host
-    source = view.source or (stored.source(view.entity) if stored and view.entity else None)
-    cause = view.cause or f"{view.kind}:{host}:{view.topology}/{view.entity}:{view.name}"
-    return view.model_copy(update={"host": host, "source": source, "cause": cause if view.is_fault else ""})
+    stored = snapshot.intent.get(fault.topology)
+    host = fault.host or snapshot.host
+    source = fault.source or (stored.source(fault.entity) if stored and fault.entity else None)
+    cause = fault.cause or f"{fault.kind}:{host}:{fault.topology}/{fault.entity}:{fault.name}"
+    return fault._replace(host=host, source=source, cause=cause if fault.is_present else "")
 
 
-def _unknown_parts(observer: Observer, snapshot: HealthSnapshot, reason: str) -> tuple[HealthView, ...]:
+def _unknown_parts(check: Check, snapshot: HealthSnapshot, reason: str) -> tuple[Fault, ...]:
     """Return health reports with the state 'unknown' for a check that failed or timed out."""
     return tuple(
-        HealthView(
+        Fault(
             host=snapshot.host,
             kind=kind,
             name="",
-            health=Health.UNKNOWN,
+            severity=Health.UNKNOWN,
             reason=f"host {snapshot.host} cannot run the health check '{kind}': {reason}",
             remedy="Read the daemon's log on that host: journalctl -u vswitchctl",
-            cause=f"observation:{snapshot.host}:{observer.kinds[0]}",
+            cause=observation_cause(snapshot.host, check.kinds[0]),
             explained_by=(switch_cause(snapshot.host), host_cause(snapshot.host)),
         )
-        for kind in observer.kinds
+        for kind in check.kinds
     )

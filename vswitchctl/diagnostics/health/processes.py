@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.health import (
     Blockage,
     Health,
-    HealthView,
     host_cause,
     processes_cause,
     switch_cause,
@@ -27,32 +27,32 @@ SWITCH_TIMEOUT: Final = scaled(2.5)
 """ovs-vswitchd counts as stopped if it does not reply within this many seconds."""
 
 
-def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
+def list_checks(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Check]:
     """Return the health checks for this host's daemon and for Open vSwitch.
 
     `process_problems` returns a message for each supervised process that keeps failing.
     """
     return [
-        Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
+        Check(partial(_observe_host, sources, process_problems), ("host",), order=10),
         # Do not cache this check, so that callers notice at once when Open vSwitch stops.
-        Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
+        Check(partial(_observe_switch, sources), ("switch",), is_cached=False, order=20),
     ]
 
 
 def _observe_host(
     sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HealthSnapshot
-) -> Iterator[HealthView]:
+) -> Iterator[Fault]:
     host = snapshot.host
     problems = [*process_problems(), *failing_tasks()]
     if sources.loop.snapshot().hang:
         problems.append("its reconcile loop hangs")
     if not problems:
-        yield HealthView(kind="host", name=host, health=Health.OK)
+        yield Fault(kind="host", name=host, severity=Health.OK)
         return
-    yield HealthView(
+    yield Fault(
         kind="host",
         name=host,
-        health=Health.DEGRADED,
+        severity=Health.DEGRADED,
         reason=f"host {host} has a problem: {'; '.join(problems)}",
         remedy=f"Show the details: vswitchctl doctor --host {host}",
         cause=processes_cause(host),
@@ -60,7 +60,7 @@ def _observe_host(
     )
 
 
-def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Yield a health report for Open vSwitch and for each local bridge.
 
     A bridge always has the same health as Open vSwitch.
@@ -69,20 +69,21 @@ def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterato
     yield switch
     for name, bridge in snapshot.last_pass.desired.ovs.bridges.items():
         if _is_local(sources, name):
-            fields = {"topology": bridge.owner.topology, "entity": bridge.owner.entity}
-            yield switch.model_copy(update={**fields, "name": "", "ports": (), "blocks": ()})
+            yield switch._replace(
+                topology=bridge.owner.topology, entity=bridge.owner.entity, name="", ports=(), blocks=()
+            )
 
 
-def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> HealthView:
+def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> Fault:
     host = snapshot.host
     settings = sources.settings()
-    switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
+    switch = partial(Fault, kind="switch", name="Open vSwitch", cause=switch_cause(host))
     try:
         Unixctl(settings.ovs_rundir, SWITCH_TIMEOUT)("version")
     except Unreachable as error:
         ports = [key for key in snapshot.last_pass.desired.ovs.ports if _is_local(sources, key.bridge)]
         return switch(
-            health=Health.DOWN,
+            severity=Health.DOWN,
             reason=f"ovs-vswitchd is stopped on host {host}, so its bridges forward no new traffic"
             f" ({error.message})",
             remedy=_restart_remedy(host, settings),
@@ -90,9 +91,9 @@ def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> HealthVi
             blocks=tuple(Blockage(bridge=key.bridge, port=key.name) for key in ports),
         )
     if sources.loop.ovs.connected:
-        return switch(health=Health.OK)
+        return switch(severity=Health.OK)
     return switch(
-        health=Health.DEGRADED,
+        severity=Health.DEGRADED,
         reason=f"ovsdb-server does not reply on host {host}, so traffic continues but no port can change",
         remedy=_restart_remedy(host, settings),
     )

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.node_index import index_nodes

@@ -1,65 +1,49 @@
-"""Check the health of uplinks, based on the link states of their network devices.
-
-Each kind of uplink, such as a bond, has its own function that evaluates the link states.
-"""
+"""Read the link states of uplinks. The features judge them, each for its own kind of uplink."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TypeVar
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, list_layouts, read_switch
 from vswitchctl.drivers.netlink.link_state import read_link_states
-from vswitchctl.errors import InternalError
 from vswitchctl.model.document.placement import is_switch
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
-from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.reconcile.handle import LoopHandle
 
 _Item = TypeVar("_Item")
 
-UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
-"""An `UplinkJudge` is a function that computes the health of one kind of uplink, such as a bond.
-
-The function returns None for every other kind of uplink.
-"""
+UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], Fault]
 
 
-class UplinkObserver:
-    """Checks the health of the uplinks on this host and on the remote switches that it manages."""
+def observe_uplinks(
+    loop: LoopHandle, snapshot: HealthSnapshot, judge: UplinkJudge, *, bonded: bool
+) -> Iterator[Fault]:
+    """Judge the bonds or the plain uplinks of this host and of the remote switches that it manages."""
+    for stored, layout in list_layouts(snapshot):
+        for uplink in layout.uplinks.values():
+            # Skip an uplink that has no port yet, because the sync status reports that problem.
+            has_port = uplink.host == snapshot.host and uplink.port in snapshot.last_pass.desired.ovs.ports
+            if has_port and uplink.node.bonded == bonded:
+                ovs = read_switch(loop, stored, uplink.place)
+                yield _observe_uplink(uplink, ovs, judge)._replace(source=uplink.source(stored))
 
-    def __init__(self, loop: LoopHandle, judges: Sequence[UplinkJudge]) -> None:
-        self._loop = loop
-        self._judges = judges
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-        for stored, layout in list_layouts(snapshot):
-            for uplink in layout.uplinks.values():
-                # Skip an uplink that has no port yet, because the sync status reports that problem.
-                if uplink.host == snapshot.host and uplink.port in snapshot.last_pass.desired.ovs.ports:
-                    ovs = read_switch(self._loop, stored, uplink.place)
-                    yield self._view(uplink, ovs).model_copy(update={"source": uplink.source(stored)})
-
-    def _view(self, uplink: UplinkPlace, ovs: ObservedOvs | None) -> HealthView:
-        if not is_switch(uplink.place):
-            states = read_link_states(uplink.node.interfaces)
-        elif ovs is not None and uplink.device_port in ovs.owned.ports:
-            states = _remote_states(uplink, ovs)
-        else:
-            reason = (
-                f"the state of uplink {uplink.name} is unknown, because vswitchctl could not read the "
-                f"uplink's port from switch {uplink.place}"
-            )
-            build_view = uplink_view(uplink)
-            return build_view(health=Health.UNCHECKED, reason=reason)
-        for judge in self._judges:
-            view = judge(uplink, states, ovs)
-            if view is not None:
-                return view
-        raise InternalError(f"no feature reports the health of uplink {uplink.name}")
+def _observe_uplink(uplink: UplinkPlace, ovs: ObservedOvs | None, judge: UplinkJudge) -> Fault:
+    if not is_switch(uplink.place):
+        return judge(uplink, read_link_states(uplink.node.interfaces), ovs)
+    if ovs is not None and uplink.device_port in ovs.owned.ports:
+        return judge(uplink, _remote_states(uplink, ovs), ovs)
+    reason = (
+        f"the state of uplink {uplink.name} is unknown, because vswitchctl could not read the "
+        f"uplink's port from switch {uplink.place}"
+    )
+    return uplink_view(uplink)(Health.UNCHECKED, reason)
 
 
 def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState]:
@@ -79,11 +63,11 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
     return dict.fromkeys(uplink.node.interfaces, state)
 
 
-def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
+def uplink_view(uplink: UplinkPlace) -> partial[Fault]:
     """Return a function that builds health reports with the uplink's name and ports filled in."""
     networks = [network for network in (uplink.node.network, *uplink.node.trunk) if network]
     return partial(
-        HealthView,
+        Fault,
         topology=uplink.topology,
         entity=uplink.entity,
         kind="bond" if uplink.node.bonded else "uplink",

@@ -13,7 +13,7 @@ from typing import Final
 from vswitchctl.compiler.checksum_detour import find_detour
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.diagnostics.health.causes import dhcp_cause
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, is_applied
+from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, HealthSnapshot, is_applied
 from vswitchctl.diagnostics.health.vm_expectations import (
     ExpectedInterface,
     RefusedNic,
@@ -32,11 +32,12 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
-from vswitchctl.model.views.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
+from vswitchctl.model.views.health import FAULTS, Blockage, Health, libvirt_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.runtime.time_scale import scaled
@@ -107,7 +108,7 @@ class InterfaceObserver:
         self._history.record(before=last_pass, after=last_pass)
         loop.watch(self._history)
 
-    def observe(self, snapshot: HealthSnapshot) -> list[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> list[Fault]:
         """Return the health of each VM interface, and of each NIC that could not join its network."""
         parts = [
             part for stored in snapshot.topologies for part in expected_interfaces(stored, snapshot.host)
@@ -298,7 +299,7 @@ def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
 
 def _build_health_view(
     part: _Expected, verdict: Verdict, domains: _DomainIndex, evidence: _Evidence
-) -> HealthView:
+) -> Fault:
     host = evidence.snapshot.host
     domain = domains.get(part.domain)
     vm = domain.name if domain is not None else split_end(part.name).node
@@ -308,12 +309,12 @@ def _build_health_view(
         ports = evidence.ports.get(part.link, ())
         if verdict.lacks_lease:
             explained_by += (dhcp_cause(host, part.owner.topology, part.interface.network),)
-    return HealthView(
+    return Fault(
         kind="vm-interface",
         name=part.name,
         topology=part.owner.topology,
         entity=part.owner.entity,
-        health=verdict.health,
+        severity=verdict.health,
         reason=verdict.reason(vm, host),
         remedy=verdict.remedy,
         ports=tuple(port.name for port in ports),

@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Hashable, Mapping, Sequence
 
-from vswitchctl.diagnostics.health.fault_detectors import Detection, FaultDetector, FaultKey, LastingFault
+from vswitchctl.diagnostics.health.fault_detectors import Detection, EventSpan, FaultDetector, FaultKey
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import RetryableError
@@ -53,7 +53,7 @@ class FaultEvents(Worker, Watcher):
         self._on_change = on_change
         self._last_seen: dict[FaultKey, float] = {}
         self._probed = frozenset[Hashable]()
-        self._lasting_faults: Mapping[FaultKey, LastingFault] = {}
+        self._spans: Mapping[FaultKey, EventSpan] = {}
 
     def poll(self) -> float:
         """Run all detectors once, and return the number of seconds until the next run."""
@@ -72,9 +72,7 @@ class FaultEvents(Worker, Watcher):
                 detection.probe()
             return PROBE_TIMEOUT
         self._probed = frozenset()
-        self._record_lasting_faults(
-            {key: fault for detection in detections for key, fault in detection.lasting_faults.items()}
-        )
+        self._record_spans({key: span for detection in detections for key, span in detection.spans.items()})
         self._record_new_events(
             {key: event for detection in detections for key, event in detection.events.items()}
         )
@@ -86,14 +84,14 @@ class FaultEvents(Worker, Watcher):
         recent = {key: seen for key, seen in self._last_seen.items() if now - seen < RECURRENCE_TIMEOUT}
         self._last_seen = recent | dict.fromkeys(events, now)
 
-    def _record_lasting_faults(self, faults: Mapping[FaultKey, LastingFault]) -> None:
-        previous = self._lasting_faults
-        for key in sorted(faults.keys() - previous.keys()):
-            self._instruments.set_fault_gauge(faults[key].gauge, faults[key].labels, is_present=True)
-            self._journal.record(faults[key].start_event)
-        for key in sorted(previous.keys() - faults.keys()):
+    def _record_spans(self, spans: Mapping[FaultKey, EventSpan]) -> None:
+        previous = self._spans
+        for key in sorted(spans.keys() - previous.keys()):
+            self._instruments.set_fault_gauge(spans[key].gauge, spans[key].labels, is_present=True)
+            self._journal.record(spans[key].start_event)
+        for key in sorted(previous.keys() - spans.keys()):
             self._instruments.set_fault_gauge(previous[key].gauge, previous[key].labels, is_present=False)
             self._journal.record(previous[key].end_event)
-        self._lasting_faults = faults
-        if faults.keys() != previous.keys():
+        self._spans = spans
+        if spans.keys() != previous.keys():
             self._on_change()

@@ -1,6 +1,6 @@
 """Derive the events about links between bridges that fail, recover, or are held down.
 
-They have the kinds of ports, because release 0.9.0 rejects another host's event of an unknown kind.
+They have the kinds of ports, because release 0.10.0 rejects another host's event of an unknown kind.
 """
 
 from __future__ import annotations

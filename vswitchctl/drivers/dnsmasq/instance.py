@@ -429,16 +429,6 @@ def process_name(owner: str) -> str:
     return f"dnsmasq of {owner}"
 
 
-def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
-    """Return the status of each network's dnsmasq on this host: an error message, or '' if it runs."""
-    problems: dict[str, str] = {}
-    for instance in list_instances(directory):
-        owner = instance.owner
-        if owner and not problems.get(owner):
-            problems[owner] = instance.problem
-    return problems
-
-
 def signal_keeper(directory: Path) -> None:
     """Make the keeper read its files again, if it runs."""
     pid = read_pid(directory / KEEPER_PIDFILE, KEEPER)

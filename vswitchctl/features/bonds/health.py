@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from math import inf
 from typing import Final
 
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, Needs
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, describe_place
-from vswitchctl.diagnostics.health.uplinks import uplink_blocks, uplink_view
+from vswitchctl.diagnostics.health.uplinks import observe_uplinks, uplink_blocks, uplink_view
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.bond import LACP_REMEDY, BondState
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.runtime.time_scale import scaled
@@ -78,7 +80,7 @@ def judge_bond(
     states: Mapping[str, LinkState],
     bond: BondState | None,
     negotiating: Collection[str] = (),
-) -> HealthView:
+) -> Fault:
     """Return the health of a bond. `negotiating` lists the members that are still negotiating LACP."""
     view = uplink_view(uplink)
     bond_name = f"{uplink.name} of {describe_place(uplink.place)}"
@@ -91,17 +93,17 @@ def judge_bond(
         view = partial(view, remedy=state.remedy(name, uplink.place))
         if len(failed) == len(states):
             reason = f"bond {bond_name} has no working member: {details}"
-            return view(health=Health.DOWN, reason=reason, blocks=uplink_blocks(uplink))
+            return view(severity=Health.DOWN, reason=reason, blocks=uplink_blocks(uplink))
         sentences = [f"bond {bond_name} has lost a member: {details}"]
         if refused_names:
             sentences.append(f"The physical switch does not negotiate LACP on {refused_names}")
-        return view(health=Health.DEGRADED, reason=". ".join(sentences))
+        return view(severity=Health.DEGRADED, reason=". ".join(sentences))
     if refused_names:
         # A bond without an LACP partner works as active-backup (lacp-fallback-ab, ovs-vswitchd.conf.db(5)).
         is_backup = len(without_partner) == len(states)
         effect = "only one member carries traffic" if is_backup else "the bond has lost capacity"
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=(
                 f"bond {bond_name} receives no LACP packets from the physical switch on {refused_names}, so "
                 f"{effect}"
@@ -109,27 +111,28 @@ def judge_bond(
             remedy=f"{LACP_REMEDY[0].upper()}{LACP_REMEDY[1:]}.",
         )
     if without_partner:
-        return view(health=Health.UNCHECKED, reason=f"bond {bond_name} is still negotiating LACP")
-    return view(health=Health.OK)
+        return view(severity=Health.UNCHECKED, reason=f"bond {bond_name} is still negotiating LACP")
+    return view(severity=Health.OK)
 
 
-def _judge_if_bonded(
-    negotiations: LacpNegotiations,
-    uplink: UplinkPlace,
-    states: Mapping[str, LinkState],
-    ovs: ObservedOvs | None,
-) -> HealthView | None:
-    if not uplink.node.bonded:
-        return None
-    port = uplink.device_port
-    negotiating = [name for name in states if negotiations.is_negotiating(port, name)]
-    return judge_bond(uplink, states, None if ovs is None else ovs.bonds.get(port), negotiating)
+def _observe_bonds(
+    loop: LoopHandle, negotiations: LacpNegotiations, snapshot: HealthSnapshot
+) -> Iterator[Fault]:
+    def judge(uplink: UplinkPlace, states: Mapping[str, LinkState], ovs: ObservedOvs | None) -> Fault:
+        port = uplink.device_port
+        negotiating = []
+        if snapshot.last_pass.number:  # Without the daemon, no pass has seen when a member came up.
+            negotiating = [name for name in states if negotiations.is_negotiating(port, name)]
+        return judge_bond(uplink, states, None if ovs is None else ovs.bonds.get(port), negotiating)
+
+    return observe_uplinks(loop, snapshot, judge, bonded=True)
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
     negotiations = LacpNegotiations(sources.loop)
     sources.loop.watch(negotiations)
-    return FeatureHealth(uplink_judges=(partial(_judge_if_bonded, negotiations),))
+    observe = partial(_observe_bonds, sources.loop, negotiations)
+    return FeatureHealth(checks=(Check(observe, ("bond",), Needs.HOST, order=35),))
 
 
 HOOKS = HealthHooks(_create)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.ovsdb.select import as_list, select
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
 
@@ -27,7 +28,7 @@ def _remedy(controller: str, host: str) -> str:
     return f"Start the controller on host {host}, for example with: {command}"
 
 
-def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
     bridges = {name: spec for name, spec in snapshot.last_pass.desired.ovs.bridges.items() if spec.controller}
     if not bridges:
         return
@@ -40,13 +41,13 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
             if name not in bridges:
                 continue
             owner = bridges[name].owner
-            view = partial(HealthView, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
+            view = partial(Fault, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
             if name in connected:
                 reason = f"the controller {node.controller} decides what its bridges forward"
-                yield view(health=Health.UNCHECKED, reason=reason)
+                yield view(severity=Health.UNCHECKED, reason=reason)
                 continue
             yield view(
-                health=Health.DEGRADED,
+                severity=Health.DEGRADED,
                 reason=f"bridge {name} is not connected to its controller {node.controller}, so it forwards "
                 "only what its present flows allow",
                 remedy=_remedy(node.controller or "", snapshot.host),
@@ -56,7 +57,7 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
-    return FeatureHealth(extensions=(Observer(("switch",), partial(observe_controllers, sources)),))
+    return FeatureHealth(checks=(Check(partial(observe_controllers, sources), ("switch",)),))
 
 
 HOOKS = HealthHooks(_create)

@@ -1,4 +1,4 @@
-"""Check the health of each network's DHCP and DNS service on this host."""
+"""Check the DHCP and DNS service of each network on this host."""
 
 from __future__ import annotations
 
@@ -8,22 +8,34 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.causes import dhcp_cause
+from vswitchctl.diagnostics.health.check import (
+    PROBE_TIMEOUT,
+    Check,
+    HealthSnapshot,
+    Needs,
+    check_facts,
+    check_on_request,
+    is_applied,
+)
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer, is_applied
 from vswitchctl.drivers.dnsmasq.dns_queries import MAX_QUERY_RATE
-from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
+from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, list_instances, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
+from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.features.dhcp.compile import service_places
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
-from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.loading.marked_data import entity_of, path_text
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 """The health check waits this many seconds for a reply, which is long enough for a restart of dnsmasq."""
@@ -38,7 +50,10 @@ Duplicate address detection takes up to two seconds.
 """
 
 
-def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+_fault = partial(Fault, area="daemon", check="DHCP and DNS")
+
+
+def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Yield the DHCP health of each network. A network has one dnsmasq for each of its local bridges."""
     desired = snapshot.last_pass.desired
     if not desired.services:
@@ -57,7 +72,7 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
     for owner, ports in sorted(ports_by_network.items()):
         network = Section.NETWORKS.name_of(owner.entity)
         view = partial(
-            HealthView,
+            Fault,
             kind="dhcp",
             name=network,
             topology=owner.topology,
@@ -69,7 +84,7 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
             yield _judge_replying_service(view, ports, network, snapshot.host)
         elif _is_in_transition(loop, snapshot, owner, {port.name: addresses[port.name] for port in silent}):
             yield view(
-                health=Health.INACTIVE,
+                severity=Health.INACTIVE,
                 reason=(
                     f"the DHCP and DNS service of network {network} on host {snapshot.host} is being "
                     "started or changed"
@@ -78,7 +93,7 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
         else:
             problem, remedy = _diagnose(Instance(DIRECTORY / silent[0].name), owner, snapshot)
             yield view(
-                health=Health.DOWN,
+                severity=Health.DOWN,
                 reason=(
                     f"the DHCP and DNS service of network {network} on host {snapshot.host} does not reply: "
                     f"{problem}"
@@ -89,15 +104,13 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
             )
 
 
-def _judge_replying_service(
-    view: partial[HealthView], ports: Sequence[PortKey], network: str, host: str
-) -> HealthView:
+def _judge_replying_service(view: partial[Fault], ports: Sequence[PortKey], network: str, host: str) -> Fault:
     """Return the health of a network whose dnsmasq instances all reply."""
     # An instance without a problem reports '', so `max` picks one of the problems if there are any.
     name_problem = max(Instance(DIRECTORY / port.name).name_problem for port in ports)
     if name_problem:
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=(
                 f"the DNS rules of network {network} on host {host} may block addresses that "
                 f"were looked up: {name_problem}"
@@ -106,7 +119,7 @@ def _judge_replying_service(
         )
     if any(Instance(DIRECTORY / port.name).has_refused_queries(REFUSALS_REMEMBERED) for port in ports):
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=(
                 f"the DNS service of network {network} on host {host} refuses queries, because "
                 f"the endpoints send more than {MAX_QUERY_RATE} per second that are not cached"
@@ -115,7 +128,7 @@ def _judge_replying_service(
                 "Find the sender with 'vswitchctl capture', or let the endpoints use a resolver of their own."
             ),
         )
-    return view(health=Health.OK)
+    return view(severity=Health.OK)
 
 
 def _is_in_transition(
@@ -169,8 +182,42 @@ def _diagnose(instance: Instance, owner: Owner, snapshot: HealthSnapshot) -> tup
     )
 
 
+def check_stored_settings(facts: HostFacts) -> Iterator[Fault]:
+    """Warn of stored DHCP settings that dnsmasq cannot serve. Earlier releases accepted such settings."""
+    for name, stored in sorted(facts.intent.items()):
+        for issue in value_errors(stored.declared):
+            entity = entity_of(stored.declared, issue.path)
+            yield _fault(
+                severity=Health.DEGRADED,
+                reason=f"clients do not receive {path_text(issue.path)} as declared: {issue.message}",
+                remedy=issue.remedy,
+                topology=name,
+                entity=entity,
+                source=stored.source(entity),
+            )
+
+
+def check_updates(_: HealthSnapshot) -> Iterator[Fault]:
+    """Warn if a dnsmasq process still runs a program or a library that an update has replaced."""
+    for file in sorted({instance.find_replaced_file() for instance in list_instances(DIRECTORY)} - {""}):
+        yield _fault(
+            severity=Health.DEGRADED,
+            reason=f"the update of {file} has not taken effect in the DHCP and DNS services",
+            remedy=(
+                "wait a minute, because the services restart as soon as the new program works. If this "
+                "warning stays, finish or repeat the update, and check the program with: dnsmasq --version"
+            ),
+        )
+
+
 def _create(sources: HealthSources) -> FeatureHealth:
-    return FeatureHealth(observers=(Observer(("dhcp",), partial(observe_dhcp, sources.loop), order=100),))
+    return FeatureHealth(
+        checks=(
+            Check(partial(observe_dhcp, sources.loop), ("dhcp",), Needs.HOST, order=100),
+            check_facts(check_stored_settings, order=160, is_continuous=False),
+            check_on_request(check_updates),
+        )
+    )
 
 
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:

@@ -1,20 +1,40 @@
-"""Report a Linux bridge whose packets the host's firewall drops."""
+"""Report a Linux bridge whose packets the host's firewall drops, and harmful leftovers in its rules."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from ipaddress import ip_network
+from pathlib import Path
+from typing import Final
 
+from vswitchctl.diagnostics.health.check import (
+    PROBE_TIMEOUT,
+    Check,
+    HealthSnapshot,
+    check_on_request,
+)
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import find_dropped_versions
-from vswitchctl.drivers.host_firewall import bridge_remedy, filters_bridges, running_firewalls
+from vswitchctl.drivers.forwarding.table import NAME
+from vswitchctl.drivers.host_firewall import (
+    PROFILE,
+    RELOAD,
+    bridge_remedy,
+    filters_bridges,
+    has_wide_policy,
+    running_firewalls,
+)
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner, VethEnd
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.model.views.health import FIREWALL, Blockage, Health, HealthView
+from vswitchctl.model.views.health import FIREWALL, Blockage, Health
+
+SAVED_RULESETS: Final = (Path("/etc/nftables.conf"), Path("/etc/sysconfig/nftables.conf"))
+"""The files that nftables.service loads at boot, on Debian and on Fedora."""
 
 
-def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Probe each Linux bridge that vswitchctl has created, if the firewall sees its packets.
 
     An external bridge is left out, because its probes would reach the physical network.
@@ -28,7 +48,7 @@ def observe_linux_bridges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
         if dropped:
             fault = _describe_fault(snapshot.host, bridge, spec.owner, sorted(dropped))
             blocks = _list_blockages(snapshot.last_pass.desired, bridge, sorted(dropped))
-            yield fault.model_copy(update={"blocks": blocks})
+            yield fault._replace(blocks=blocks)
 
 
 def _list_blockages(desired: DesiredState, bridge: str, versions: list[int]) -> tuple[Blockage, ...]:
@@ -79,26 +99,70 @@ def _probe(devices: NetlinkState, bridge: str, versions: list[int]) -> set[int]:
         return set()
 
 
-def _describe_fault(host: str, bridge: str, owner: Owner, versions: list[int]) -> HealthView:
+def _describe_fault(host: str, bridge: str, owner: Owner, versions: list[int]) -> Fault:
     firewalls = running_firewalls()
     names = f" ({' and '.join(firewalls)})" if firewalls else ""
     remedy = bridge_remedy(firewalls, bridge, versions).describe(f"Run on host {host}")
     if versions == [6] and "firewalld" in firewalls:
         remedy = f"Set IPv6_rpfilter=no in /etc/firewalld/firewalld.conf. {remedy}"
     protocols = " and ".join(f"IPv{version}" for version in versions)
-    return HealthView(
+    return Fault(
         kind="switch",
         name=bridge,
         topology=owner.topology,
         entity=owner.entity,
-        health=Health.DOWN,
+        severity=Health.DOWN,
         reason=(
             f"the firewall of host {host}{names} drops the {protocols} packets that cross the Linux bridge "
             f"{bridge}"
         ),
         remedy=remedy,
         cause=f"{FIREWALL}{host}:{bridge}",
+        area="paths",
+        check="firewall",
     )
 
 
-HOOKS = HealthHooks(lambda _: FeatureHealth(extensions=(Observer(("switch",), observe_linux_bridges),)))
+def check_policy(_: HealthSnapshot) -> Iterator[Fault]:
+    if has_wide_policy():
+        yield Fault(
+            area="paths",
+            check="firewall",
+            severity=Health.DEGRADED,
+            reason=(
+                f"the firewalld policy '{PROFILE}', which release 0.9.0 recommended, lets any machine reach "
+                "all networks in the zone 'trusted' through this host"
+            ),
+            remedy=(
+                "delete the policy, which blocks floating IPs and routed prefixes until you add the rules "
+                "that 'vswitchctl status' then prints: "
+                f"firewall-cmd --permanent --delete-policy={PROFILE} && {RELOAD}"
+            ),
+        )
+
+
+def find_saved_tables(files: Iterable[Path] = SAVED_RULESETS) -> Iterator[Fault]:
+    for file in files:
+        lines = []
+        with suppress(OSError):
+            lines = file.read_text(errors="replace").splitlines()
+        if any(line.split() == ["table", "inet", NAME, "{"] for line in lines):
+            yield Fault(
+                area="paths",
+                check="firewall",
+                severity=Health.DEGRADED,
+                reason=(
+                    f"{file} has a copy of the table '{NAME}', which can drop packets that the host forwards "
+                    "even after a purge. A copy from release 0.9.0 can keep the whole file from loading"
+                ),
+                remedy=f"delete that table from {file}, because the daemon loads its own",
+            )
+
+
+_CHECKS = (
+    Check(observe_linux_bridges, ("switch",)),
+    check_on_request(check_policy),
+    check_on_request(lambda _: find_saved_tables()),
+)
+
+HOOKS = HealthHooks(lambda _: FeatureHealth(_CHECKS))

@@ -12,10 +12,11 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.topology import Uplink
-from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.health import Health
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS
@@ -74,24 +75,29 @@ def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow
             yield BpduPort(owner.topology, entity, behind, bridge, uplink, stored.source(entity))
 
 
-def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
+def find_faults(found: Iterable[BpduPort]) -> Iterator[Fault]:
     """Yield a diagnostic result for `vswitchctl doctor` for each port that receives BPDUs.
 
     BPDUs on an uplink cause no warning, because most physical switches send BPDUs.
     """
     for port in found:
-        yield FindingView(
-            area="switch", check="spanning tree", level="ok" if port.uplink else "warning", found=port.text,
-            remedy="" if port.uplink else REMEDY, topology=port.topology, entity=port.entity,
+        yield Fault(
+            area="switch",
+            check="spanning tree",
+            severity=Health.OK if port.uplink else Health.DEGRADED,
+            reason=port.text,
+            remedy="" if port.uplink else REMEDY,
+            topology=port.topology,
+            entity=port.entity,
             source=port.source,
-        )  # fmt: skip
+        )
 
 
 def report_bpdus(ports: Sequence[BpduPort]) -> Detection:
     """Return a log event and a diagnostic result for each port that receives BPDUs."""
     return Detection(
         events={("bpdu", port.topology, port.entity, port.bridge): _bpdu_event(port) for port in ports},
-        findings=lambda _: findings(ports),
+        faults=lambda _: find_faults(ports),
     )
 
 

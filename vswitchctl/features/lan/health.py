@@ -7,11 +7,11 @@ from dataclasses import replace
 from functools import partial
 from operator import attrgetter
 
+from vswitchctl.diagnostics.health.check import Check, infrastructure_subject
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import Observer, infrastructure_subject
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, describe_place, layout_of
-from vswitchctl.diagnostics.health.uplinks import uplink_blocks, uplink_view
+from vswitchctl.diagnostics.health.uplinks import observe_uplinks, uplink_blocks, uplink_view
 from vswitchctl.diagnostics.inventory.mac_table import Macs
 from vswitchctl.features.lan.bpdus import find_bpdu_ports, report_bpdus
 from vswitchctl.features.lan.gateway_layout import gateways_of
@@ -20,12 +20,13 @@ from vswitchctl.features.lan.health_vlans import VlanObserver, select_paths
 from vswitchctl.features.lan.loop_probes import LoopProbes
 from vswitchctl.features.lan.loops import find_mac_faults, report_mac_faults
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.connections import MacQuery, MacView
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.queries.infrastructure import infrastructure
 
 _UPLINK_FAULTS = {
@@ -35,12 +36,12 @@ _UPLINK_FAULTS = {
 }
 
 
-def judge_uplink(uplink: UplinkPlace, state: LinkState) -> HealthView:
+def judge_uplink(uplink: UplinkPlace, state: LinkState) -> Fault:
     """Return the health of an uplink that consists of a single network device."""
     if state is LinkState.UP:
-        return uplink_view(uplink)(health=Health.OK)
+        return uplink_view(uplink)(severity=Health.OK)
     return uplink_view(uplink)(
-        health=Health.DOWN,
+        severity=Health.DOWN,
         reason=_UPLINK_FAULTS[state].format(name=uplink.port.name, place=describe_place(uplink.place)),
         remedy=state.remedy(uplink.port.name, uplink.place),
         blocks=uplink_blocks(uplink),
@@ -49,8 +50,8 @@ def judge_uplink(uplink: UplinkPlace, state: LinkState) -> HealthView:
 
 def _judge_unbonded_uplink(
     uplink: UplinkPlace, states: Mapping[str, LinkState], _ovs: ObservedOvs | None
-) -> HealthView | None:
-    return None if uplink.node.bonded else judge_uplink(uplink, states[uplink.port.name])
+) -> Fault:
+    return judge_uplink(uplink, states[uplink.port.name])
 
 
 def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
@@ -77,12 +78,13 @@ def _detect_bpdus(sources: HealthSources) -> Detection:
 
 def _create(sources: HealthSources) -> FeatureHealth:
     vlans = VlanObserver(sources.loop, PeerReadiness(sources.peers))
+    observe_plain_uplinks = partial(observe_uplinks, sources.loop, judge=_judge_unbonded_uplink, bonded=False)
     return FeatureHealth(
-        observers=(
-            Observer(("vlan",), vlans.observe, order=40, subject=infrastructure_subject),
-            Observer(("gateway",), GatewayObserver(sources.loop).observe, order=60),
+        checks=(
+            Check(observe_plain_uplinks, ("uplink",), order=30),
+            Check(vlans.observe, ("vlan",), order=40, subject=infrastructure_subject),
+            Check(GatewayObserver(sources.loop).observe, ("gateway",), order=60),
         ),
-        uplink_judges=(_judge_unbonded_uplink,),
         fault_detectors=(partial(_detect_loops_and_duplicates, sources), partial(_detect_bpdus, sources)),
     )
 

@@ -8,15 +8,16 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.causes import uplink_causes
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.features.lan.election import Candidate, heard_standing
 from vswitchctl.features.lan.gateway_layout import Gateway, gateways_of
 from vswitchctl.features.lan.peer_reach import REACH, Reach
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan_cause
+from vswitchctl.model.views.health import Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.time_scale import scaled
@@ -43,7 +44,7 @@ class GatewayObserver:
         self._missing = frozenset[Candidate]()
         self._generations: Mapping[str, int] = {}
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
         # After a topology change, forget which hosts were unreachable, because they may be back.
         if generations != self._generations:
@@ -58,7 +59,7 @@ class GatewayObserver:
             if disconnected:
                 yield _disconnected_bridge_view(topology, gateway, snapshot.host, disconnected[0])
             elif seat is None:
-                yield _view(topology, gateway)(health=Health.OK)
+                yield _view(topology, gateway)(severity=Health.OK)
             else:
                 yield _judge_seat(topology, _with_seat(gateway, seat), seat, loop_snapshot)
 
@@ -111,15 +112,15 @@ def _silent_peers(gateway: Gateway, heard: Collection[int]) -> list[Candidate]:
     return [peer for peer in gateway.peers if heard_standing(peer.mark, heard) is None]
 
 
-def _view(topology: Topology, gateway: Gateway) -> partial[HealthView]:
+def _view(topology: Topology, gateway: Gateway) -> partial[Fault]:
     """Return a constructor of the gateway's health view, which still needs the health."""
     entity = Section.NETWORKS.id(gateway.network)
-    return partial(HealthView, topology=topology.name, entity=entity, kind="gateway", name=gateway.address)
+    return partial(Fault, topology=topology.name, entity=entity, kind="gateway", name=gateway.address)
 
 
-def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, bridge: str) -> HealthView:
+def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, bridge: str) -> Fault:
     return _view(topology, gateway)(
-        health=Health.UNKNOWN,
+        severity=Health.UNKNOWN,
         reason=f"host {host} cannot check gateway {gateway.address} of network {gateway.network}: "
         f"bridge {bridge} has no OpenFlow session",
         remedy=f"Check the switch: vswitchctl doctor --host {host}",
@@ -128,7 +129,7 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
     )
 
 
-def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> HealthView:
+def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault:
     """Return the health of a gateway that can fail over. Its bridges must have OpenFlow sessions."""
     network = gateway.network
     contest = seat.contests[network]
@@ -137,7 +138,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     reach = snapshot.fact(REACH).get(seat.key, Reach())
     heard = seat.heard(snapshot)
     is_active = seat.is_active(network, snapshot)
-    view = partial(_view(topology, gateway), health=Health.DOWN)
+    view = partial(_view(topology, gateway), severity=Health.DOWN)
     lacks_vlan = network in reach.isolated and network in reach.lost
     has_other_uplink = any(peer.host == local.host for peer in gateway.peers)
     if (seat.is_unplugged(snapshot) or lacks_vlan) and not has_other_uplink:
@@ -166,7 +167,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     lost = sorted(reach.lost)
     if network in state.unfit and lost:
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=f"gateway {gateway.address} of network {network} has lost redundancy: host {local.host} "
             "lacks a VLAN that the NAT router needs",
             remedy=f"Allow the VLANs of these networks on the physical switches: {', '.join(lost)}.",
@@ -176,7 +177,7 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     return judge_gateway(topology, gateway, heard, state, is_active)
 
 
-class _Fault(NamedTuple):
+class _Obstacle(NamedTuple):
     """The peers that cannot take a gateway over, how that shows, and what to do about it."""
 
     peers: list[Candidate]
@@ -191,21 +192,21 @@ def _name_hosts(peers: Sequence[Candidate]) -> str:
 
 def _find_worst_fault(
     gateway: Gateway, host: str, silent: list[Candidate], state: UplinkElection, is_active: bool
-) -> _Fault | None:
+) -> _Obstacle | None:
     """Return the most serious fault that `host` sees. It receives no heartbeats from the `silent` peers."""
     if silent:
         silent_hosts = {peer.host for peer in silent}
         sender = "its other uplink" if silent_hosts == {host} else _name_hosts(silent)
         role = "the active gateway host" if is_active else "a standby host"
         ends = ", ".join(sorted({host, *silent_hosts}))
-        return _Fault(
+        return _Obstacle(
             silent,
             symptom=f"host {host}, {role}, receives no heartbeats from {sender}",
             remedy=f"Check the connection to the LAN on {ends}. {_FORWARD_HEARTBEATS}",
         )
     unreached = [peer for peer in gateway.peers if (gateway.network, peer.uplink) in state.unreached]
     if unreached:
-        return _Fault(
+        return _Obstacle(
             unreached,
             symptom=f"host {host} does not reach {_name_hosts(unreached)} in this network",
             remedy="Allow the network's VLAN on the physical switches.",
@@ -214,7 +215,7 @@ def _find_worst_fault(
     if stopped:
         names = _name_hosts(stopped)
         role = "the active gateway host" if is_active else "standby host"
-        return _Fault(
+        return _Obstacle(
             stopped,
             symptom=f"{role} {host} gets no reply from the daemon on {names}, so the gateway cannot fail "
             f"over to {names}",
@@ -225,12 +226,12 @@ def _find_worst_fault(
 
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: Collection[int], state: UplinkElection, is_active: bool
-) -> HealthView:
+) -> Fault:
     """Return the health of a gateway, which is degraded if one of its other hosts cannot run it."""
     view = _view(topology, gateway)
     local = gateway.own
     if local is None or not gateway.peers:
-        return view(health=Health.OK)
+        return view(severity=Health.OK)
     silent = _silent_peers(gateway, heard)
     fault = _find_worst_fault(gateway, local.host, silent, state, is_active)
     if fault is None:
@@ -239,7 +240,7 @@ def judge_gateway(
             if is_active
             else f"host {local.host} is a standby host of network {gateway.network}"
         )
-        return view(health=Health.OK, reason=reason)
+        return view(severity=Health.OK, reason=reason)
     # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
     suspects = [*fault.peers, local] if len(silent) == len(gateway.peers) else fault.peers
     networks = sorted({gateway.network, *state.heartbeat_networks})
@@ -247,7 +248,7 @@ def judge_gateway(
     for suspect in suspects:
         causes += uplink_causes(topology, suspect.host, suspect.uplink)
     return view(
-        health=Health.DEGRADED,
+        severity=Health.DEGRADED,
         reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {fault.symptom}",
         remedy=fault.remedy,
         cause=f"heartbeats:{topology.name}",

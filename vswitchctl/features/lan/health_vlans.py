@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, UplinkPlace, list_layouts
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.lan.peer_reach import SILENT_VLANS
@@ -16,10 +16,11 @@ from vswitchctl.features.lan.shared_routers import find_failover_orders
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import is_switch
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
+from vswitchctl.model.views.health import Blockage, Health, host_cause, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
@@ -84,7 +85,7 @@ class VlanObserver:
         self._readiness = readiness
         self._has_replied = set[PathKey]()
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         paths: list[VlanPath] = []
         for stored, layout in list_layouts(snapshot):
             paths += select_paths(stored, layout, snapshot.host)
@@ -103,7 +104,7 @@ class VlanObserver:
         for (topology, _), uplink_paths in by_uplink.items():
             source = uplink_paths[0].uplink.source(snapshot.intent[topology])
             for view in judge_vlans(uplink_paths, results):
-                yield view.model_copy(update={"source": source})
+                yield view._replace(source=source)
 
     def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
         """Probe each VLAN path to a remote host, and return whether the path works.
@@ -160,7 +161,7 @@ def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
     )
 
 
-def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[HealthView]:
+def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[Fault]:
     """Yield the health results for the VLANs of one uplink.
 
     Each unreachable remote host gets its own result, which lists the possible causes.
@@ -199,13 +200,13 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
             )
             view = partial(_vlan_view(path), name=_vlan_name(path), networks=(path.network,))
             if works:
-                yield view(health=Health.OK)
+                yield view(severity=Health.OK)
             else:
-                yield view(health=Health.UNCHECKED, reason=reason)
+                yield view(severity=Health.UNCHECKED, reason=reason)
 
 
-def _vlan_view(path: VlanPath) -> partial[HealthView]:
-    return partial(HealthView, topology=path.uplink.topology, entity=path.uplink.entity, kind="vlan")
+def _vlan_view(path: VlanPath) -> partial[Fault]:
+    return partial(Fault, topology=path.uplink.topology, entity=path.uplink.entity, kind="vlan")
 
 
 def _vlan_name(path: VlanPath) -> str:
@@ -233,10 +234,10 @@ def _trunk_cause(path: VlanPath) -> str:
     return f"trunk:{path.uplink.topology}/{path.uplink.node.lan or ''}"
 
 
-def _dead_trunk(path: VlanPath) -> HealthView:
+def _dead_trunk(path: VlanPath) -> Fault:
     return _vlan_view(path)(
         name=f"all to {path.peer.host}",
-        health=Health.DOWN,
+        severity=Health.DOWN,
         reason=(f"no VLAN works on the physical LAN between hosts {path.uplink.host} and {path.peer.host}"),
         remedy=f"Check that {_describe_switch_port(path.peer)} and "
         f"{_describe_switch_port(path.uplink)} are trunks that allow "
@@ -246,9 +247,7 @@ def _dead_trunk(path: VlanPath) -> HealthView:
     )
 
 
-def _missing_vlan(
-    path: VlanPath, reaches_others: bool, suspects_local_port: bool, is_cut_off: bool
-) -> HealthView:
+def _missing_vlan(path: VlanPath, reaches_others: bool, suspects_local_port: bool, is_cut_off: bool) -> Fault:
     local = path.uplink
     peer = path.peer
     reason = (
@@ -271,7 +270,7 @@ def _missing_vlan(
     lost_peer = "" if suspects_local_port else peer.host
     return _vlan_view(path)(
         name=f"{_vlan_name(path)} to {peer.host}",
-        health=Health.DOWN,
+        severity=Health.DOWN,
         reason=reason,
         remedy=(
             f"Create the VLAN on the physical switches. Allow the VLAN on {ports} and on the links between "

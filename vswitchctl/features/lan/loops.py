@@ -10,17 +10,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.health.fault_detectors import Detection, LastingFault
+from vswitchctl.diagnostics.health.fault_detectors import Detection, EventSpan
 from vswitchctl.diagnostics.telemetry.metric_families import UPLINK_LOOPS
 from vswitchctl.features.port_security.duplicate_macs import DuplicateMac, duplicate_events, duplicates
-from vswitchctl.features.port_security.duplicate_macs import findings as duplicate_findings
+from vswitchctl.features.port_security.duplicate_macs import find_faults as duplicate_faults
 from vswitchctl.model.document.derived_macs import probe_mac
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.connections import MacView
-from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
+from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.time_scale import scaled
 
 PROBE_INTERVAL: Final = scaled(10.0)
@@ -118,13 +119,19 @@ def find_mac_faults(
     return MacFaults(real_duplicates, confirmed_loops, suspects(all_duplicates, intent))
 
 
-def findings(found: Iterable[LanLoop]) -> Iterator[FindingView]:
+def find_faults(found: Iterable[LanLoop]) -> Iterator[Fault]:
     """Yield an error for `vswitchctl doctor` for each loop in a physical LAN."""
     for loop in found:
-        yield FindingView(
-            area="switch", check="loops", level="error", found=loop.text, remedy=REMEDY,
-            topology=loop.place.topology, entity=Section.NODES.id(loop.place.uplink), source=loop.source,
-        )  # fmt: skip
+        yield Fault(
+            area="switch",
+            check="loops",
+            severity=Health.DOWN,
+            reason=loop.text,
+            remedy=REMEDY,
+            topology=loop.place.topology,
+            entity=Section.NODES.id(loop.place.uplink),
+            source=loop.source,
+        )
 
 
 def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwork]], None]) -> Detection:
@@ -134,19 +141,19 @@ def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwor
     """
     return Detection(
         events=duplicate_events(faults.duplicates),
-        lasting_faults={("loop", *loop.place): _lasting_fault(loop) for loop in faults.loops},
-        findings=lambda others: (*duplicate_findings(faults.duplicates, others), *findings(faults.loops)),
+        spans={("loop", *loop.place): _span(loop) for loop in faults.loops},
+        faults=lambda others: (*duplicate_faults(faults.duplicates, others), *find_faults(faults.loops)),
         suspects=faults.suspects,
         probe=partial(probe, faults.suspects),
     )
 
 
-def _lasting_fault(loop: LanLoop) -> LastingFault:
+def _span(loop: LanLoop) -> EventSpan:
     place = loop.place
     entity = Section.NODES.id(loop.place.uplink)
     fields: dict[str, FieldValue] = {"network": place.network, "bridge": place.bridge}
     end_text = f"network '{place.network}' no longer has a loop through the uplink '{entity}'"
-    return LastingFault(
+    return EventSpan(
         start_event=NewEvent(EventKind.LOOP_FOUND, f"{loop.text}: {REMEDY}", place.topology, entity, fields),
         end_event=NewEvent(EventKind.LOOP_ENDED, end_text, place.topology, entity, fields),
         gauge=UPLINK_LOOPS.name,

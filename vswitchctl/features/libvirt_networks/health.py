@@ -11,19 +11,20 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.causes import range_cause
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_names
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT
 from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools
@@ -35,19 +36,19 @@ _ANY_MAC: Final = "52:54:00:00:00:00"
 """The MAC address of an imagined new VM, for which the check looks for a free IP address."""
 
 
-def observe_ranges(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_ranges(snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Report the networks that have run out of IP addresses. The check reads only stored topologies."""
     for stored in snapshot.topologies:
         yield from judge_ranges(stored)
 
 
 @derived(*ALL_SECTIONS, stored=("joined_nics",), versions=1)
-def judge_ranges(stored: Stored) -> tuple[HealthView, ...]:
+def judge_ranges(stored: Stored) -> tuple[Fault, ...]:
     """Return a health result for each libvirt network, which says whether it has free IP addresses."""
     return tuple(_judge_ranges(stored))
 
 
-def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
+def _judge_ranges(stored: Stored) -> Iterator[Fault]:
     topology = stored.topology
     networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
     if not networks:
@@ -57,7 +58,7 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
     named_addresses = NamedAddresses(topology)
     for name in networks:
         view = partial(
-            HealthView,
+            Fault,
             kind="address-range",
             name=name,
             topology=topology.name,
@@ -65,7 +66,7 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
         )
         if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
             # A network with a free address is healthy, even if it has run out of addresses before.
-            yield view(health=Health.OK)
+            yield view(severity=Health.OK)
             continue
         vms = sorted(refused_vms[name])
         enlarge = "Widen the network's 'range'" if topology.networks[name].range else "Enlarge the subnet"
@@ -74,7 +75,7 @@ def _judge_ranges(stored: Stored) -> Iterator[HealthView]:
             "keeps its address."
         )
         yield view(
-            health=Health.DOWN if vms else Health.DEGRADED,
+            severity=Health.DOWN if vms else Health.DEGRADED,
             reason=_full_range_reason(name, vms),
             remedy=remedy,
             cause=range_cause(topology.name, name),
@@ -120,7 +121,7 @@ def _full_range_reason(network: str, refused_vms: list[str]) -> str:
     return f"the address range of network {network} is full, so the VMs {names} have no address"
 
 
-def observe_definitions(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_definitions(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Report the networks that a working libvirt does not have. Another check reports a silent libvirt."""
     domains = snapshot.last_pass.domains
     if loop.domains is None or not loop.domains.uris or domains is None or domains.silent:
@@ -129,19 +130,19 @@ def observe_definitions(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[
     for uuid, problem in attempt.problems.items():
         item = attempt.wanted.get(uuid)
         if item is not None and item.owner is not None and problem.status != "waiting":
-            yield HealthView(
+            yield Fault(
                 kind="libvirt",
                 name=item.value.name,
                 topology=item.owner.topology,
                 entity=item.owner.entity,
-                health=Health.DEGRADED,
+                severity=Health.DEGRADED,
                 reason=f"no VM can join network {item.value.name} on host {snapshot.host}: {problem.reason}",
                 remedy="Remove the cause. The daemon then defines the network within 10 seconds.",
                 cause=f"libvirt-network:{snapshot.host}:{item.owner.text}",
             )
 
 
-def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
     if sources.loop.domains is None:
         return
     try:
@@ -153,13 +154,11 @@ def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> It
 
 def _create(sources: HealthSources) -> FeatureHealth:
     return FeatureHealth(
-        observers=(
-            Observer(("address-range",), observe_ranges, order=110),
-            Observer(("vm-name",), observe_names, order=130),
-        ),
-        extensions=(
-            Observer(("libvirt",), partial(observe_definitions, sources.loop)),
-            Observer(("vm-interface",), partial(observe_stranded_vms, sources)),
+        checks=(
+            Check(observe_ranges, ("address-range",), order=110),
+            Check(observe_names, ("vm-name",), order=130),
+            Check(partial(observe_definitions, sources.loop), ("libvirt",)),
+            Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
         ),
     )
 

@@ -6,15 +6,16 @@ from collections.abc import Iterator
 
 from vswitchctl.features.libvirt_networks.network_state import find_obsolete_networks
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import network_uuid
 from vswitchctl.model.topology import Vm
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 
-def judge_stranded_vms(host: str, intent: Intent, domains: ObservedDomains) -> Iterator[HealthView]:
+def judge_stranded_vms(host: str, intent: Intent, domains: ObservedDomains) -> Iterator[Fault]:
     """Yield a fault for each NIC that waits in an obsolete network, unless its link is set to down."""
     wanted = list_desired_libvirt_networks(host, *intent.values()).values()
     names = {network.name for network in wanted}
@@ -30,12 +31,12 @@ def judge_stranded_vms(host: str, intent: Intent, domains: ObservedDomains) -> I
                 is_declared = (domain.name, nic.mac) in declared or (domain.uuid, nic.mac) in declared
                 if (nic.type, nic.source) != ("network", network.name) or is_declared or not nic.link_up:
                     continue
-                yield HealthView(
+                yield Fault(
                     kind="vm-interface",
                     name=f"{domain.name}:{nic.mac}",
                     topology=topology,
                     entity=entity,
-                    health=Health.DOWN,
+                    severity=Health.DOWN,
                     reason=(
                         f"VM {domain.name} on host {host} is disconnected: its NIC {nic.mac} is in the "
                         f"libvirt network '{network.name}', which no topology offers on this host any more"

@@ -8,28 +8,29 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.queries.vm_references import VmReference, vm_references
 from vswitchctl.topology.similar_names import list_some
 
 
-def observe_names(snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_names(snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Report unknown or ambiguous VM names in the stored topologies."""
     for stored in snapshot.topologies:
         yield from _judged_names(stored, snapshot.host)
 
 
 @derived(*ALL_SECTIONS, stored=("document", "joined_nics", "sources", "home"), versions=1)
-def _judged_names(stored: Stored, host: str) -> tuple[HealthView, ...]:
+def _judged_names(stored: Stored, host: str) -> tuple[Fault, ...]:
     return tuple(judge_names(stored, host))
 
 
-def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
+def judge_names(stored: Stored, host: str) -> Iterator[Fault]:
     """Yield health results that say whether each VM name in a topology matches exactly one VM.
 
     If two VMs share a name, only the newer VM's host reports the conflict, because the older VM's host may be
@@ -40,7 +41,7 @@ def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
         holder = reference.member
         # Attach the health result to the VM's network, so that other tenants cannot see the result.
         view = partial(
-            HealthView,
+            Fault,
             kind="vm-name",
             name=reference.name,
             topology=topology,
@@ -49,13 +50,13 @@ def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
         )
         if holder is None:
             if host == min(stored.hosts, default=host):
-                yield view(health=Health.INACTIVE, reason=f"the name {reference.name} matches no VM yet")
+                yield view(severity=Health.INACTIVE, reason=f"the name {reference.name} matches no VM yet")
         elif not reference.rivals:
             if host == holder.host:
-                yield view(health=Health.OK)
+                yield view(severity=Health.OK)
         elif any(rival.host == host for rival in reference.rivals):
             yield view(
-                health=Health.DEGRADED,
+                severity=Health.DEGRADED,
                 reason=_clash_reason(reference, holder),
                 remedy=_clash_remedy(reference, holder),
                 cause=f"vm-name:{topology}/{reference.name}",

@@ -1,7 +1,7 @@
 """Report the veth links whose BFD session is down, and the links of any kind that are held down.
 
-Release 0.9.0 rejects a report of an unknown kind. These faults therefore have the kind 'tunnel', and no name,
-so that they do not count among the tunnels.
+Release 0.10.0 rejects a report of an unknown kind. These faults therefore have the kind 'tunnel', and no
+name, so that they do not count among the tunnels.
 """
 
 from __future__ import annotations
@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_link_number
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
-from vswitchctl.model.views.health import LINK, Blockage, Health, HealthView, switch_cause
+from vswitchctl.model.views.health import LINK, Blockage, Health, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.failed_tunnels import held_links
 from vswitchctl.topology.graph.paths import Hop
@@ -23,7 +24,7 @@ from vswitchctl.topology.queries.bridge_links import link_ports
 from vswitchctl.topology.similar_names import list_some
 
 
-def observe_links(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_links(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     desired = snapshot.last_pass.desired
     failed_ports = loop.snapshot().failed_ports
     dead = {link for port, link in desired.monitored_links.items() if port in failed_ports}
@@ -36,7 +37,7 @@ def observe_links(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Health
                 yield _judge(snapshot.host, stored, link, entity, ports)
 
 
-def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[PortKey]) -> HealthView:
+def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[PortKey]) -> Fault:
     topology = stored.topology.name
     a, b = link
     explained_by: tuple[str, ...] = ()
@@ -60,24 +61,26 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
         if not networks:
             health = Health.DEGRADED
             effect = "Its traffic takes other links"
-    return HealthView(
+    return Fault(
         topology=topology,
         entity=entity,
         kind="tunnel",
         name="",
-        health=health,
+        severity=health,
         reason=f"{fault}. {effect}",
         remedy=remedy,
         ports=tuple(port.name for port in ports),
         networks=tuple(networks),
         cause=f"{LINK}{topology}/{a}--{b}",
         explained_by=explained_by,
+        area="paths",
+        check="links",
         blocks=tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports),
     )
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
-    return FeatureHealth(extensions=(Observer(("tunnel",), partial(observe_links, sources.loop)),))
+    return FeatureHealth(checks=(Check(partial(observe_links, sources.loop), ("tunnel",)),))
 
 
 HOOKS = HealthHooks(_create)

@@ -6,14 +6,15 @@ from collections.abc import Container, Iterator, Sequence
 from functools import partial
 
 from vswitchctl.diagnostics.health.causes import host_causes
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, is_applied
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer, is_applied
 from vswitchctl.diagnostics.health.underlay_layout import read_switch
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, Sensor, find_mtu_problem, locate_sensor
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.placement import daemons, is_here, placement
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain
@@ -21,14 +22,14 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Vm
-from vswitchctl.model.views.health import Health, HealthView, switch_cause
+from vswitchctl.model.views.health import Health, switch_cause
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import MirrorSource, list_mirrored_interfaces
 
 
 @derived(*LAYOUT, stored=("failed", "home", "sources"), versions=1)
-def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
+def _list_parts(stored: Stored, host: str) -> list[Fault | Sensor]:
     """Return the health of the paths that start on this host, and the sensors that this host must observe."""
     topology = stored.topology
     sources = list_mirrored_interfaces(topology)
@@ -42,7 +43,7 @@ def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
         bridge = links.attached[source.network].get(source.name, "")
         if bridge in local:
             by_sensor[source.mirror.to].setdefault(bridge, []).append(source)
-    parts: list[HealthView | Sensor] = []
+    parts: list[Fault | Sensor] = []
     for end, by_bridge in by_sensor.items():
         sensor = locate_sensor(topology, links, end)
         if sensor:
@@ -53,12 +54,12 @@ def _list_parts(stored: Stored, host: str) -> list[HealthView | Sensor]:
     return parts
 
 
-def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[MirrorSource]) -> HealthView:
+def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[MirrorSource]) -> Fault:
     """Return the health of the path from a bridge to a sensor. BFD supplies the state of the tunnels."""
     topology = stored.topology
     # The report belongs to the bridge, because tenants must not read about the tunnels.
     view = partial(
-        HealthView, topology=topology.name, entity=Section.NODES.id(bridge), kind="mirror", name=sensor.end
+        Fault, topology=topology.name, entity=Section.NODES.id(bridge), kind="mirror", name=sensor.end
     )
     cause = f"mirror:{topology.name}/{sensor.end}:{bridge}"
     fault_view = partial(view, cause=cause, source=stored.sources.get(sources[0].entity))
@@ -66,14 +67,14 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
     lost = f"sensor {sensor.end} receives no packets of {sources[0].name}{others}"
     if not sensor.is_reachable_from(bridge):
         reason = f"{lost}, because no link or tunnel leads from bridge {bridge} to bridge {sensor.bridge}"
-        return fault_view(health=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
+        return fault_view(severity=Health.DOWN, reason=reason, remedy=_as_sentence(ADD_TUNNEL))
     tunnel = sensor.find_failed_tunnel(bridge, wires(topology, stored.failed))
     if tunnel:
         near_bridge, far_bridge = tunnel
         places = placement(topology)
         kind = "link" if places[near_bridge] == places[far_bridge] else "tunnel"
         return fault_view(
-            health=Health.DOWN,
+            severity=Health.DOWN,
             reason=f"{lost}, because the {kind} from bridge {near_bridge} to bridge {far_bridge} is down",
             remedy=f"Repair the {kind}. To find the cause, run: vswitchctl doctor",
             explained_by=host_causes(places[far_bridge]),
@@ -83,8 +84,8 @@ def judge_path(stored: Stored, sensor: Sensor, bridge: str, sources: Sequence[Mi
         problem = find_mtu_problem(topology, mtus, source, bridge, sensor)
         if problem:
             reason, remedy = problem
-            return fault_view(health=Health.DEGRADED, reason=reason, remedy=_as_sentence(remedy))
-    return view(health=Health.OK)
+            return fault_view(severity=Health.DEGRADED, reason=reason, remedy=_as_sentence(remedy))
+    return view(severity=Health.OK)
 
 
 def _as_sentence(text: str) -> str:
@@ -118,19 +119,19 @@ class MirrorObserver:
     def __init__(self, sources: HealthSources) -> None:
         self._sources = sources
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         for stored in snapshot.topologies:
             for part in _list_parts(stored, snapshot.host):
-                if isinstance(part, HealthView):
+                if isinstance(part, Fault):
                     yield part
                 elif is_applied(stored.topology.name, snapshot.intent, snapshot.last_pass):
                     yield self._observe_sensor(snapshot, stored, part)
 
-    def _observe_sensor(self, snapshot: HealthSnapshot, stored: Stored, sensor: Sensor) -> HealthView:
+    def _observe_sensor(self, snapshot: HealthSnapshot, stored: Stored, sensor: Sensor) -> Fault:
         topology = stored.topology
         entity = Section.INTERFACES.id(sensor.end)
         view = partial(
-            HealthView,
+            Fault,
             topology=topology.name,
             entity=entity,
             kind="mirror",
@@ -147,12 +148,12 @@ class MirrorObserver:
                     continue
                 if domain.active and not domain.runs:
                     return view(
-                        health=Health.INACTIVE, reason=f"sensor {sensor.end} is starting or migrating"
+                        severity=Health.INACTIVE, reason=f"sensor {sensor.end} is starting or migrating"
                     )
                 fault = _find_vm_fault(domain, mac)
         ovs = read_switch(self._sources.loop, stored, placement(topology)[sensor.bridge])
         if ovs is None:
-            return view(health=Health.UNCHECKED, reason=f"the port of sensor {sensor.end} cannot be read")
+            return view(severity=Health.UNCHECKED, reason=f"the port of sensor {sensor.end} cannot be read")
         end_by_port = self._sources.read_names().port_peers
         ports = [
             key
@@ -161,9 +162,9 @@ class MirrorObserver:
         ]
         fault = fault or _find_port_fault(ports, ovs.down)
         if not fault:
-            return view(health=Health.OK)
+            return view(severity=Health.OK)
         return view(
-            health=Health.DOWN,
+            severity=Health.DOWN,
             reason=f"sensor {sensor.end} on {snapshot.host} receives no mirrored packets, because {fault}",
             remedy="Start or resume the sensor and bring its interface up, or remove the mirror.",
             cause=f"mirror:{topology.name}/{sensor.end}",
@@ -172,7 +173,7 @@ class MirrorObserver:
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
-    return FeatureHealth(observers=(Observer(("mirror",), MirrorObserver(sources).observe, order=65),))
+    return FeatureHealth(checks=(Check(MirrorObserver(sources).observe, ("mirror",), order=65),))
 
 
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, infrastructure_subject
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer, infrastructure_subject
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, read_zone_limits
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.features.nat.exhausted_ports import (
@@ -22,10 +22,11 @@ from vswitchctl.features.nat.exhausted_ports import (
     source_nat_routers,
 )
 from vswitchctl.features.nat.health_checks.health import TargetObserver
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.runtime.time_scale import scaled
@@ -68,14 +69,14 @@ class NatJudge:
         The value None means that the router's connection limit is used instead of a peak.
         """
 
-    def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
+    def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> Fault:
         view = partial(
-            HealthView, topology=router.topology, entity=router.owner.entity, kind="nat", name=router.pool
+            Fault, topology=router.topology, entity=router.owner.entity, kind="nat", name=router.pool
         )
         at_limit = 0 < usage.limit <= usage.connections
         still_drops = self._drops_continue(router.owner, usage, at_limit)  # This also updates the peak.
         if not still_drops and not at_limit:
-            return view(health=Health.OK)
+            return view(severity=Health.OK)
         if at_limit:
             detail = f"the router has reached its limit of {usage.limit} connections"
             remedy = (
@@ -92,7 +93,7 @@ class NatJudge:
                 "connections that are not needed (vswitchctl conns lists them)."
             )
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=f"the NAT of router {router.router} drops new connections on host {host}: {detail}",
             remedy=remedy,
             cause=f"nat:{router.owner.text}",
@@ -127,7 +128,7 @@ class NatObserver:
         self._judge = NatJudge()
         self._exhausted_ports = ExhaustedPorts(self._is_full)
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         routers = list(source_nat_routers(snapshot.intent))
         topologies = {router.topology for router in routers}
         all_bridges = snapshot.last_pass.desired.ovs.bridges
@@ -188,9 +189,9 @@ class NatObserver:
 def _create(sources: HealthSources) -> FeatureHealth:
     nat = NatObserver(sources)
     return FeatureHealth(
-        observers=(
-            Observer(("nat",), nat.observe, order=80, subject=infrastructure_subject),
-            Observer(("forward-target",), TargetObserver(sources.loop).observe, order=85),
+        checks=(
+            Check(nat.observe, ("nat",), order=80, subject=infrastructure_subject),
+            Check(TargetObserver(sources.loop).observe, ("forward-target",), order=85),
         ),
         fault_detectors=(nat.detect_exhaustion,),
     )

@@ -17,10 +17,11 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.health.fault_detectors import FaultKey
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.connections import MacView
-from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.graph.paths import wires
 
 CHECK = "doubled"
@@ -84,19 +85,24 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
             yield DuplicateMac(place.end, view, source)
 
 
-def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) -> Iterator[FindingView]:
+def find_faults(duplicates: Iterable[DuplicateMac], others: Iterable[Fault]) -> Iterator[Fault]:
     """Yield a `vswitchctl doctor` warning for each duplicate MAC address.
 
     Skip an address if one of the existing warnings (`others`) already mentions it.
     """
-    reported_text = " ".join(finding.found for finding in others if finding.check == CHECK)
+    reported_text = " ".join(fault.reason for fault in others if fault.check == CHECK)
     for duplicate in duplicates:
         if duplicate.seen.mac not in reported_text:
-            yield FindingView(
-                area="switch", check=CHECK, level="warning", found=duplicate.text, remedy=REMEDY,
-                topology=duplicate.seen.topology, entity=Section.INTERFACES.id(duplicate.end),
+            yield Fault(
+                area="switch",
+                check=CHECK,
+                severity=Health.DEGRADED,
+                reason=duplicate.text,
+                remedy=REMEDY,
+                topology=duplicate.seen.topology,
+                entity=Section.INTERFACES.id(duplicate.end),
                 source=duplicate.source,
-            )  # fmt: skip
+            )
 
 
 def duplicate_events(duplicates: Iterable[DuplicateMac]) -> dict[FaultKey, NewEvent]:

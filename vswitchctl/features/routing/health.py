@@ -9,8 +9,8 @@ from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, infrastructure_subject
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer, infrastructure_subject
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
@@ -18,19 +18,20 @@ from vswitchctl.features.routing.compile_routers import outside_hops
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
+from vswitchctl.model.views.health import Blockage, Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.routing import next_hop_network
 
 
-def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Probe the next hops of this host. The bridges learn the MACs of the next hops from the replies."""
 
     def openflow_of(bridge: str) -> OpenFlowDriver:
@@ -61,7 +62,7 @@ def judge_next_hops(
     all_probes: Sequence[NextHopProbe],
     replied: Collection[Address],
     errors: Mapping[str, Unreachable],
-) -> Iterator[HealthView]:
+) -> Iterator[Fault]:
     """Yield the health of each next hop. `errors` contains the bridges that could not be read."""
     probes_by_hop: dict[tuple[Owner, Address], list[NextHopProbe]] = defaultdict(list)
     for probe in all_probes:
@@ -71,13 +72,13 @@ def judge_next_hops(
         probe = probes[0]
         host = snapshot.host
         name = str(IPv4Address(probe.address) if probe.version == 4 else IPv6Address(probe.address))
-        view = partial(HealthView, topology=owner.topology, entity=owner.entity, kind="next-hop", name=name)
+        view = partial(Fault, topology=owner.topology, entity=owner.entity, kind="next-hop", name=name)
         error = next((errors[sent.bridge] for sent in probes if sent.bridge in errors), None)
         if address in replied:
-            yield view(health=Health.OK)
+            yield view(severity=Health.OK)
         elif error is not None:
             yield view(
-                health=Health.UNKNOWN,
+                severity=Health.UNKNOWN,
                 reason=(
                     f"host {host} cannot probe next hop {name} in network {probe.network}: {error.message}"
                 ),
@@ -88,7 +89,7 @@ def judge_next_hops(
         else:
             topology = snapshot.intent[owner.topology].topology
             yield view(
-                health=Health.DOWN,
+                severity=Health.DOWN,
                 reason=_symptom(probe, name, host),
                 remedy=_remedy(topology, probe, name),
                 cause=f"next-hop:{owner.topology}/{probe.network}:{name}",
@@ -167,7 +168,7 @@ def next_hop_subject(snapshot: HealthSnapshot) -> object:
 
 def _create(sources: HealthSources) -> FeatureHealth:
     observe = partial(observe_next_hops, sources.loop)
-    return FeatureHealth(observers=(Observer(("next-hop",), observe, order=70, subject=next_hop_subject),))
+    return FeatureHealth(checks=(Check(observe, ("next-hop",), order=70, subject=next_hop_subject),))
 
 
 def _list_local_addresses(stored: Stored, host: str) -> set[tuple[str, str]]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from openflow_apps.routing.next_hop import learned_cookie
 from openflow_apps.routing.next_hop_probes import reply_flows, request
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT
+from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.flow import FlowKey, cookie

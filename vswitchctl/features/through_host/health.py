@@ -9,8 +9,8 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
+from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
 from vswitchctl.drivers.forwarding.exit_routes import (
     describe_closed_forwards,
@@ -25,7 +25,8 @@ from vswitchctl.drivers.netlink.message import mac_bytes
 from vswitchctl.features.through_host.rules import inbound_counters, probe_counter
 from vswitchctl.frames import Station, tcp_segment
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
 
 PROBE_PORTS = (49152, 443)
@@ -43,7 +44,7 @@ class ExitObserver:
         self._inbound: dict[str, tuple[int, int]] = {}
         self._dropped_at: dict[str, float] = {}
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         for stored in snapshot.topologies:
             outcome = snapshot.last_pass.outcomes.get(stored.topology.name)
             # Until the forwarding is set up, the sync status says what is missing.
@@ -55,11 +56,12 @@ class ExitObserver:
                 view = self._judge(
                     host_exit, stored.topology.routers[host_exit.router].outside or "", snapshot.host
                 )
-                update = {"topology": stored.topology.name, "entity": entity, "source": stored.source(entity)}
-                yield view.model_copy(update=update)
+                yield view._replace(
+                    topology=stored.topology.name, entity=entity, source=stored.source(entity)
+                )
 
-    def _judge(self, host_exit: Exit, network: str, host: str) -> HealthView:
-        view = partial(HealthView, kind="exit", name=host_exit.device)
+    def _judge(self, host_exit: Exit, network: str, host: str) -> Fault:
+        view = partial(Fault, kind="exit", name=host_exit.device)
         fault = partial(view, cause=f"exit:{host}:{host_exit.device}")
         with RouteLookup() as lookup:
             misrouted = _find_misrouted(lookup, host_exit)
@@ -81,14 +83,14 @@ class ExitObserver:
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
             versions: list[int] = [transit.subnet.version for transit in host_exit.transits]
             return fault(
-                health=health,
+                severity=health,
                 reason=f"the firewall of host {host}{names} drops {traffic} router {host_exit.router}",
                 remedy=exit_remedy(firewalls, host_exit.device, versions).describe(f"Run on host {host}"),
                 blocks=blocks,
             )
         if misrouted:
             return fault(
-                health=health,
+                severity=health,
                 reason=(
                     f"router {host_exit.router} does not reach the outside, because on host {host}, "
                     f"{next(iter(misrouted.values()))}"
@@ -102,7 +104,7 @@ class ExitObserver:
         # Unique local addresses are also useful on a host without IPv6, so only a public prefix needs it.
         if is_ipv4_lost or (lost and _has_public_ipv6(host_exit)):
             return fault(
-                health=health,
+                severity=health,
                 reason=(
                     f"router {host_exit.router} does not reach the outside, because host {host} has no "
                     f"{_versions(lost)} default route"
@@ -113,11 +115,11 @@ class ExitObserver:
         closed = next(describe_closed_forwards(host_exit), "")
         if closed:
             return fault(
-                health=Health.DEGRADED,
+                severity=Health.DEGRADED,
                 reason=f"router {host_exit.router} on host {host} cannot open a port forward: {closed}",
                 remedy=f"Check the addresses of host {host}, or correct the forward's 'host_address'.",
             )
-        return view(health=Health.OK)
+        return view(severity=Health.OK)
 
     def _drops_inbound(self, device: str, counters: Mapping[str, int]) -> bool:
         """Record the counters, and return whether the firewall has recently dropped a new connection."""
@@ -192,6 +194,4 @@ def _probe(host_exit: Exit, transits: list[Transit]) -> tuple[list[Transit], dic
     return pending, after
 
 
-HOOKS = HealthHooks(
-    lambda _: FeatureHealth(observers=(Observer(("exit",), ExitObserver().observe, order=72),))
-)
+HOOKS = HealthHooks(lambda _: FeatureHealth(checks=(Check(ExitObserver().observe, ("exit",), order=72),)))

@@ -10,8 +10,8 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, Needs
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.underlay_layout import Layout, describe_place, list_layouts, read_switch
 from vswitchctl.drivers.echo import ping_addresses
 from vswitchctl.drivers.host_firewall import describe_opening_ports
@@ -28,12 +28,13 @@ from vswitchctl.features.tunnels.diagnosis import (
 )
 from vswitchctl.model.document.placement import is_switch, local_part, placement
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
-from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.model.views.health import Blockage, Health, host_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.failed_tunnels import without_holds
@@ -116,7 +117,7 @@ class TunnelObserver:
         self._loop = loop
         self._avoided_since: dict[PortKey, float] = {}
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         groups = self._groups(snapshot)
         began = time.monotonic()
         sizes: dict[str, int] = {}
@@ -212,7 +213,7 @@ def underlay_cause(place: str) -> str:
 
 def judge_tunnels(
     host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]
-) -> Iterator[HealthView]:
+) -> Iterator[Fault]:
     """Yield the health of each group of tunnels. `replies` maps peer addresses to ping results."""
     by_place = defaultdict[str, list[TunnelGroup]](list)
     for group in groups:
@@ -224,12 +225,12 @@ def judge_tunnels(
             yield _judge(host, group, replies.get(group.address) if place == host else None, is_cut_off)
 
 
-def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: bool) -> HealthView:
+def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: bool) -> Fault:
     own = describe_place(group.place)
     peer = describe_place(group.peer)
     tunnel_cause = ":".join(("tunnel", *sorted((group.place, group.peer))))
     view = partial(
-        HealthView,
+        Fault,
         topology=group.stored.topology.name,
         entity=Section.HOSTS.id(host if is_switch(group.peer) else group.peer),
         kind="tunnel",
@@ -239,7 +240,7 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
     if group.own_fault is not None:
         return view(
             entity=Section.HOSTS.id(host),
-            health=Health.DOWN,
+            severity=Health.DOWN,
             reason=group.own_fault.reason,
             remedy=group.own_fault.remedy,
             cause=underlay_cause(host),
@@ -263,7 +264,7 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             health = Health.DEGRADED
             reason += ". Its traffic takes a detour through another host"
         return view(
-            health=health,
+            severity=health,
             reason=reason,
             remedy=remedy,
             cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
@@ -276,13 +277,13 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             overhead = tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
             largest_inner_packet = max(1, echo.largest - overhead)  # The value 0 would block all sizes.
             blocks = _blocks(group.ports, larger_than=largest_inner_packet)
-            return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
+            return view(severity=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:
         state = "is starting" if group.starting else "has no BFD state"
-        return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} {state}")
+        return view(severity=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} {state}")
     if group.is_avoided:
         return view(
-            health=Health.DEGRADED,
+            severity=Health.DEGRADED,
             reason=(
                 f"the tunnel from {own} to {peer} works, but the database still records its failure, so "
                 "traffic takes a detour through another host if one exists"
@@ -291,7 +292,7 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             cause=tunnel_cause,
             explained_by=(host_cause(group.peer),),
         )
-    return view(health=Health.OK)
+    return view(severity=Health.OK)
 
 
 def _explanations(group: TunnelGroup, is_cut_off: bool) -> Iterator[str]:
@@ -325,7 +326,7 @@ def _uplink_causes(group: TunnelGroup, place: str) -> tuple[str, ...]:
 
 def _create(sources: HealthSources) -> FeatureHealth:
     observer = TunnelObserver(sources.loop)
-    return FeatureHealth(observers=(Observer(("tunnel",), observer.observe, order=50),))
+    return FeatureHealth(checks=(Check(observer.observe, ("tunnel",), Needs.HOST, order=50),))
 
 
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.libvirt_hooks import HookState
 from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import Foreign, Owner
 from vswitchctl.model.views.database import ClusterView
+from vswitchctl.model.views.verify import ProtectionView
 
 _SizeAndLimit = tuple[int, int]
 _ProblemAndLogFile = tuple[str, str]
@@ -66,7 +66,7 @@ class SwitchFacts:
     - `replaced_file` is a program or library of the private Open vSwitch that an update has replaced.
     """
 
-    remote: str
+    remote: str = ""
     unknown: str = ""
     vswitchd: str = ""
     start: str = "to start Open vSwitch, run: sudo vswitchctl up"
@@ -94,7 +94,7 @@ class DatabaseFacts:
     - `lost_address` is this host's address in its cluster if the host no longer has that address.
     """
 
-    remote: str
+    remote: str = ""
     unknown: str = ""
     served: str = ""
     wanted: str = ""
@@ -218,42 +218,37 @@ class HostFacts:
     - `daemon` is the error if the daemon does not respond, and is otherwise empty.
     - `mtus` holds the MTUs of the devices that carry the topologies' traffic.
     - `nics` holds the MTUs of the VMs' NICs.
-    - `libvirt` maps each libvirt URI to its connection error, or to '' if the connection works.
     - `unknown` holds the errors for any further information that could not be read.
-    - `echoes` holds the result of pinging each tunnel peer, by address.
     - `devices` holds the network devices that vswitchctl did not create.
     - `queued` says for each device whether its configured QoS queues exist in the kernel.
     - `restarts` maps the name of each process that keeps crashing to its problem and its log file.
     - `unsupervised` is true if vswitchctl's processes would not be restarted after a crash.
     - `absent` holds the configured listen addresses that are missing on the host, by setting name.
-    - `services` holds the error of each network's DHCP service, or '' if the service runs.
     - `hooks` is the state of the libvirt hooks.
     - `only_errors` is true if the caller ignores warnings. Facts that can only cause warnings may then be
       missing, and a check should skip the work for them.
     - `backup` is None if the host takes no daily backup.
+    - `protections` holds the state of the safeguards that protect the host from its endpoints.
     """
 
-    daemon: str
-    switch: SwitchFacts
-    database: DatabaseFacts
-    files: tuple[FileFact, ...]
-    kernel: KernelFacts
+    daemon: str = ""
+    switch: SwitchFacts = field(default_factory=SwitchFacts)
+    database: DatabaseFacts = field(default_factory=DatabaseFacts)
+    files: tuple[FileFact, ...] = ()
+    kernel: KernelFacts = field(default_factory=KernelFacts)
     intent: Intent = field(default_factory=dict)
     mtus: Mapping[Device, int] = field(default_factory=dict)
     foreign: ForeignFacts = field(default_factory=ForeignFacts)
-    libvirt: Mapping[str, str] = field(default_factory=dict)
     unknown: Mapping[str, str] = field(default_factory=dict)
     certificates: tuple[CertificateFact, ...] = ()
     host: str = ""
-    echoes: Mapping[str, PingResult] = field(default_factory=dict)
     nics: Mapping[VifKey, int] = field(default_factory=dict)
     devices: Mapping[str, HostDevice] = field(default_factory=dict)
     queued: Mapping[str, bool] = field(default_factory=dict)
     restarts: Mapping[str, _ProblemAndLogFile] = field(default_factory=dict)
     unsupervised: bool = False
     absent: Mapping[str, str] = field(default_factory=dict)
-    bonds: Mapping[Owner, BondState] = field(default_factory=dict)
-    services: Mapping[Owner, str] = field(default_factory=dict)
     hooks: HookState = field(default_factory=HookState)
     only_errors: bool = False
     backup: BackupFact | None = None
+    protections: tuple[ProtectionView, ...] = ()

@@ -33,5 +33,5 @@ class FindingView(OnHost):
         None, description="The 'file:line' that declares the affected topology object, if known."
     )
     cause: str = Field(
-        "", description="The cause of the fault, if this result comes from the health monitor."
+        "", description="The cause of the fault, if the result concerns a faulty part of the network."
     )

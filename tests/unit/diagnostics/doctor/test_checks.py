@@ -11,9 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, healthy, stored, topology
+from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, findings, healthy, stored, topology
 from tests.support.samples.nat_pool import POOL
-from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
 from vswitchctl.diagnostics.doctor.mtu import required_mtus
 from vswitchctl.model.state.domains import VifKey
@@ -25,7 +24,7 @@ from vswitchctl.model.state.host_facts import (
     HostFacts,
 )
 from vswitchctl.model.state.libvirt_hooks import HookState
-from vswitchctl.model.state.resources import Device, Foreign, Owner
+from vswitchctl.model.state.resources import Device, Foreign
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.doctor import FindingView
@@ -40,7 +39,7 @@ def bad(facts: HostFacts) -> list[FindingView]:
 def test_a_healthy_host_has_nothing_but_what_is_in_order() -> None:
     assert bad(healthy()) == []
     assert {finding.area for finding in findings(healthy())} == {
-        "daemon", "switch", "database", "files", "certificates", "kernel", "paths", "foreign", "libvirt",
+        "daemon", "switch", "database", "files", "certificates", "kernel", "paths", "foreign",
     }  # fmt: skip
 
 
@@ -117,12 +116,6 @@ FAULTS: list[tuple[HostFacts, str, str, str]] = [
         "error", "ovs-vswitchd", "keeps ending",
     ),
     (replace(healthy(), unsupervised=True), "error", "supervisor", "is not running"),
-    (
-        replace(healthy(), services={Owner("t", "networks/lan"): "dnsmasq does not run"}),
-        "error", "DHCP and DNS", (
-"the DHCP and DNS service of networks/lan is not running on this host: dnsmasq does not run"
-),
-    ),
     (replace(healthy(), absent={"api_listen": "192.0.2.1"}), "error", "api_listen", "address 192.0.2.1,"),
     (with_kernel(synchronised=False), "warning", "clock", "is not synchronised"),
     (
@@ -269,13 +262,6 @@ def test_hooks_that_cannot_work_are_reported_only_if_they_are_installed() -> Non
     assert tc.level == "warning" and "iproute" in tc.remedy
 
 
-def test_a_libvirt_is_missed_only_where_there_are_virtual_machines() -> None:
-    nodes = {"vm": {"kind": "vm", "tenant": "red", "domain": "vm"}}
-    document = Topology.model_validate({"name": "t", "tenants": {"red": {}}, "nodes": nodes})
-    (finding,) = bad(replace(healthy(), intent={"t": stored(document)}))
-    assert (finding.area, finding.level) == ("libvirt", "error")
-
-
 @pytest.mark.parametrize(
     ("device", "mtu", "says", "entity"),
     [
@@ -327,7 +313,7 @@ def test_a_guest_that_sends_more_than_its_network_carries() -> None:
     nodes = topology().model_dump(mode="json", exclude_unset=True)["nodes"]
     interfaces = {mac: {"network": "lan"}}
     nodes["vm"] = {"kind": "vm", "tenant": "red", "domain": "db", "interfaces": interfaces}
-    facts = replace(healthy(), intent={"t": stored(topology(nodes=nodes))}, libvirt={"qemu:///system": ""})
+    facts = replace(healthy(), intent={"t": stored(topology(nodes=nodes))})
     assert bad(replace(facts, nics={VifKey("db", mac): 1500})) == []
     (finding,) = bad(replace(facts, nics={VifKey("db", mac): 9000}))
     assert (finding.level, finding.entity) == ("warning", f"interfaces/vm:{mac}")

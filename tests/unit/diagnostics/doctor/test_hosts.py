@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.diagnostics.doctor.hosts import (
+    compare_hosts,
     describe_split_brain,
-    findings,
     group_hosts_by_cluster,
     problem_texts,
 )
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import HostView
 
@@ -28,7 +29,7 @@ def host(number: int, database: str = ONE, time: float | None = 1000.0) -> HostV
 
 def found(*hosts: HostView) -> list[str]:
     """Of answers that took from 999 to 1002 s by this host's clock."""
-    said = list(findings(hosts, 999.0, 1002.0))
+    said = list(compare_hosts(hosts, (), 999.0, 1002.0))
     assert all(one.remedy for one in said)
     return [one.found for one in said]
 
@@ -80,4 +81,13 @@ def test_the_host_whose_clock_is_off_is_named(off: float, said: str) -> None:
     assert found(host(1), host(2), host(3, time=1000 + off)) == [f"the clock of host hv3 is {said}"]
     assert found(host(1, time=1000 - off), host(2, time=1000 - off), host(3))[0].startswith(
         "the clock of host hv3"
+    )
+
+
+def test_a_registered_host_that_is_too_old_is_named_without_a_reply() -> None:
+    releases = {"hv1": "0.9.0", "hv2": "0.10.0", "hv3": ""}
+    registered = [StoredHost(name, version, "") for name, version in releases.items()]
+    (finding,) = compare_hosts((), registered, 0.0, 0.0)
+    assert finding.level == "error" and finding.found.startswith(
+        "host hv1 runs release 0.9.0, which is too old"
     )

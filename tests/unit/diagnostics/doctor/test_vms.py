@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.diagnostics.doctor.vms import findings
+from vswitchctl.diagnostics.doctor.vms import find_faults
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -35,8 +35,8 @@ THERE = frozenset({"db", "web"})
 
 
 def found(vms: VmFacts, learned: dict[str, dict[str, str]] | None = None) -> list[tuple[str, str]]:
-    views = findings({"t": Stored(TOPOLOGY, 1, {})}, "hv1", vms, learned or {})
-    return [(view.check, view.found) for view in views]
+    views = find_faults({"t": Stored(TOPOLOGY, 1, {})}, "hv1", vms, learned or {})
+    return [(view.check, view.reason) for view in views]
 
 
 def test_all_is_as_declared() -> None:

@@ -11,10 +11,11 @@ import pytest
 from tests.support.simulation.changing_site import ChangingSite
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.health import monitor
-from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer, infrastructure_subject
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, infrastructure_subject
 from vswitchctl.features.routing.health import next_hop_subject
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.resources import DesiredState, whole_topology
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 
@@ -29,7 +30,7 @@ class Host:
         self.may_finish.set()
         self.generation = 0
         self.apply()
-        observer = Observer(("vlan",), self._observe, subject=infrastructure_subject)
+        observer = Check(self._observe, ("vlan",), subject=infrastructure_subject)
         self.monitor = monitor.HealthMonitor(lambda: self.snapshot, [observer])
 
     def apply(self) -> None:
@@ -41,11 +42,11 @@ class Host:
             "hv0", intent, Pass(number=self.generation, outcomes={"site": outcome})
         )
 
-    def _observe(self, _: HealthSnapshot) -> list[HealthView]:
+    def _observe(self, _: HealthSnapshot) -> list[Fault]:
         self.runs += 1
         name = str(self.runs)
         self.may_finish.wait(60)
-        return [HealthView(kind="vlan", name=name, health=self.health)]
+        return [Fault(self.health, kind="vlan", name=name)]
 
     def reported_run(self, *, after_change: bool) -> str:
         (view,) = self.monitor.views(after_change=after_change)

@@ -8,8 +8,8 @@ import pytest
 
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.doctor.site_status import site_status
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.external_bridges import observe_external_bridges
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.features.host_firewall.health import _describe_fault, _list_blockages
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.health import observe_definitions
@@ -36,13 +36,13 @@ def snapshot_of(existing=(), **keys):
 
 def test_a_missing_external_bridge_is_a_problem():
     (fault,) = observe_external_bridges(snapshot_of(external=True, device="br0"))
-    assert fault.is_fault and "br0 does not exist on host hv1" in fault.reason
-    assert not site_status([fault], ["t"], [], []).healthy
+    assert fault.is_present and "br0 does not exist on host hv1" in fault.reason
+    assert not site_status([fault.as_health()], ["t"], [], []).healthy
     assert not list(observe_external_bridges(snapshot_of(["br0"], external=True, device="br0")))
 
 
 def test_a_firewall_on_a_linux_bridge_does_not_count_as_a_stopped_switch():
-    fault = _describe_fault("hv1", "lan0", Owner("t", "nodes/lan0"), [4]).model_copy(update={"host": "hv1"})
+    fault = _describe_fault("hv1", "lan0", Owner("t", "nodes/lan0"), [4])._replace(host="hv1").as_health()
     failed = PartView(host="hv1", topology="other", generation=0, status=Status.FAILED, reason="no")
     assert not is_switch_stopped([fault])
     assert {problem.kind for problem in site_status([fault], ["t"], [failed], []).problems} == {

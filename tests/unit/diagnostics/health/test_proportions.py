@@ -52,7 +52,7 @@ def counts(view):
 def vlans(site, host, works=lambda _path: True):
     paths = select_paths(site["site"], layout_of(site["site"].topology, host), host)
     views = judge_vlans(paths, {path.key: works(path) for path in paths})
-    return [view.model_copy(update={"host": host}) for view in views]
+    return [view._replace(host=host).as_health() for view in views]
 
 
 CABLE = part("uplink", "hv3", "nodes/rack-br-hv3", networks=("web", "db", "lab"))

@@ -140,7 +140,7 @@ def test_only_a_vm_that_starts_after_the_daemon_is_new():
 )
 def test_address_range(members, health):
     (view,) = judge_ranges(with_joined_nics(STORED, members))
-    assert view.health is health
+    assert view.severity is health
 
 
 def test_full_range_explains_the_refused_nic():

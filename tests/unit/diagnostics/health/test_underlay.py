@@ -54,7 +54,7 @@ def vlan_views(is_lost, hosts=("hv1", "hv2", "hv3")):
     for host in hosts:
         paths = select_paths(*site(), host)
         results = {path.key: not is_lost(path.network, {host, path.peer.host}) for path in paths}
-        views += [view.model_copy(update={"host": host}) for view in judge_vlans(paths, results)]
+        views += [view._replace(host=host).as_health() for view in judge_vlans(paths, results)]
     return views
 
 
@@ -67,7 +67,7 @@ def tunnel_views(is_dead, hosts=("hv1", "hv2", "hv3")):
             groups.append(
                 TunnelGroup(*site(), host, peer, 4789, ports, ports if is_dead({host, peer}) else [])
             )
-        views += [view.model_copy(update={"host": host}) for view in judge_tunnels(host, groups, {})]
+        views += [view._replace(host=host).as_health() for view in judge_tunnels(host, groups, {})]
     return views
 
 
@@ -85,7 +85,7 @@ def causes(views):
 )
 def test_each_state_of_an_uplink_has_its_own_remedy(state, remedy):
     view = judge_uplink(site()[1].uplinks["rack-br-hv3"], state)
-    assert (view.health, view.reason) == ("down", f"uplink eno1 of host hv3 {state.value}")
+    assert (view.severity, view.reason) == ("down", f"uplink eno1 of host hv3 {state.value}")
     assert remedy in view.remedy
     assert view.blocks == (Blockage(bridge="br-hv3", port="eno1"),)
 
@@ -108,7 +108,7 @@ def test_a_bond_blocks_packets_only_without_any_member(states, partners, negotia
     view = judge_bond(
         uplink, dict(zip("ab", states, strict=True)), BondState("balance-tcp", members), negotiating
     )
-    assert (view.health, bool(view.blocks)) == (health, health == "down")
+    assert (view.severity, bool(view.blocks)) == (health, health == "down")
 
 
 def test_a_host_probes_a_few_hosts_and_every_host_is_probed():
@@ -145,7 +145,7 @@ def test_a_dead_host_explains_its_silence_but_hides_no_missing_vlan():
 
 
 def test_a_vlan_without_a_result_is_not_a_fault():
-    assert {view.health for view in judge_vlans(select_paths(*site(), "hv1"), {})} == {"unchecked"}
+    assert {view.severity for view in judge_vlans(select_paths(*site(), "hv1"), {})} == {"unchecked"}
 
 
 def replied(result):
@@ -194,7 +194,7 @@ def test_a_new_tunnel_has_time_to_come_up(has_worked, is_overdue, health):
     port = PortKey("br-hv1", "hv2")
     group = TunnelGroup(*site(), "hv1", "hv2", 4789, [port])
     group.read_bfd(SimpleNamespace(down={port: has_worked}), [port] if is_overdue else [])
-    assert [view.health for view in judge_tunnels("hv1", [group], {})] == [health]
+    assert [view.severity for view in judge_tunnels("hv1", [group], {})] == [health]
 
 
 @pytest.mark.parametrize(("address", "limit"), [("192.0.2.{}/24", 1350), ("2001:db8::{}/64", 1330)])
@@ -205,4 +205,4 @@ def test_a_small_mtu_blocks_the_packets_that_do_not_fit_into_the_tunnel(address,
     )
     assert [blockage.larger_than for blockage in view.blocks] == [limit]
     (view,) = judge_tunnels("hv1", [group], {group.address: PingResult(answers=False, whole=False)})
-    assert view.health == "ok"
+    assert view.severity == "ok"

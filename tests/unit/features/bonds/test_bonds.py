@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from io import BytesIO
 from types import SimpleNamespace
 from typing import Any
@@ -10,10 +9,8 @@ from typing import Any
 import networkx as nx
 import pytest
 
-from tests.support.samples.host_facts import healthy
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
-from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.drivers.ovsdb.bonds import link_down_status
 from vswitchctl.intent.allocation import claims
 from vswitchctl.model.state.bond import BondMember, BondState
@@ -135,10 +132,6 @@ def test_its_state_in_words() -> None:
         and both[0] == "bond members 'eth2', 'eth1' are down, and the bond carries no traffic"
     )
     silent = BondState("balance-tcp", (works._replace(partner=False),), "eth1")
-    for bond, level in ((BondState("balance-slb", (works, down)), "warning"), (silent, "warning")):
-        facts = replace(healthy(), bonds={Owner("t", "nodes/wan"): bond})
-        (said,) = (one for one in findings(facts) if one.check == "bonds")
-        assert (said.level, said.entity) == (level, "nodes/wan")
     assert silent.text == "eth1 without LACP" and silent.fault is not None
 
 

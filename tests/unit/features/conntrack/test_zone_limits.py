@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.diagnostics.doctor.feature_hooks import RunningHost
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.errors import UserError
-from vswitchctl.features.conntrack import doctor
+from vswitchctl.features.conntrack import health
 from vswitchctl.features.conntrack.quotas import calculate_zone_limits
 from vswitchctl.features.conntrack.zone_limits import ConnectionLimits
 from vswitchctl.model.document.acl import Rule
@@ -23,6 +23,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.host_setting import SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.settings import Settings
 
 USERSPACE, KERNEL = 3_000_000, 262_144
 """Connections that Open vSwitch's own table takes, and what Linux often allows."""
@@ -172,8 +173,10 @@ def test_doctor_reports_a_failed_read_if_limits_are_needed(
         raise UserError("failed to get conntrack limit Operation not supported")
 
     holders = {zone: Holder(Owner("t", f"interfaces/n{zone}:i"), one) for zone, one in enumerate(tenants, 1)}
-    monkeypatch.setattr(doctor, "find_zone_owners", lambda *_: holders)
+    monkeypatch.setattr(health, "find_zone_owners", lambda *_: holders)
     bridges = {"br": SimpleNamespace(datapath_type="system", far=False)}
-    host = RunningHost("hv1", {}, SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)), refuse, mode)
-    found = [view.found for check in doctor.HOOKS.switch_checks for view in check(host)]
+    last_pass = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
+    sources = SimpleNamespace(appctl=refuse, settings=lambda: Settings(connection_limits=mode))
+    faults = health.check_connection_limits(sources, HealthSnapshot("hv1", {}, last_pass))
+    found = [fault.reason for fault in faults]
     assert len(found) == warns and all(text.endswith("Operation not supported") for text in found)

@@ -9,8 +9,8 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import (
     PROBE_INTERVAL,
+    find_faults,
     find_mac_faults,
-    findings,
     probe_mac,
     report_mac_faults,
 )
@@ -34,8 +34,8 @@ def test_a_probe_that_comes_back_is_a_loop_and_else_there_is_a_second_machine() 
     ):
         found = find_mac_faults(views, (), INTENT, "hv1")
         assert (len(found.loops), len(found.duplicates)) == (loops, machines)
-    (said,) = findings(find_mac_faults([PROBE], (), INTENT, "hv1").loops)
-    assert (said.level, said.entity) == ("error", "nodes/wan")
+    (said,) = find_faults(find_mac_faults([PROBE], (), INTENT, "hv1").loops)
+    assert (said.severity, said.entity) == ("down", "nodes/wan")
 
 
 def test_nothing_is_sent_without_a_sign_and_a_loop_is_told_once() -> None:
@@ -69,7 +69,7 @@ def test_the_status_is_checked_as_soon_as_a_loop_begins_or_ends() -> None:
 
     def check_status() -> None:
         (detection,) = events.detections
-        error_counts.append(len(list(detection.findings(()))))
+        error_counts.append(len(list(detection.faults(()))))
 
     events = FaultEvents([detect], Journal(), Instruments(), check_status)
     for _ in range(5):

@@ -128,7 +128,7 @@ def test_a_plan_shows_the_change_and_its_impact(plan_lines, edit, expected):
 
 def site_health(stored):
     return [
-        view.model_copy(update={"host": host})
+        view._replace(host=host).as_health()
         for host in ("hv1", "hv2", "hv3")
         for view in judge_names(replace(stored, home="hv1"), host)
     ]

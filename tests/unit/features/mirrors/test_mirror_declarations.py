@@ -129,4 +129,4 @@ def test_a_broken_path_is_a_fault(
     stored = allocated(topology, failed=frozenset(failed))
     sensor = locate_sensor(topology, wires(topology, stored.failed), "ids:eth0")
     view = judge_path(stored, sensor, bridge, list_mirrored_interfaces(topology))
-    assert view.health == health and reason in view.reason
+    assert view.severity == health and reason in view.reason

@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import find_mac_faults, report_mac_faults
-from vswitchctl.features.port_security.duplicate_macs import duplicates, findings
+from vswitchctl.features.port_security.duplicate_macs import duplicates, find_faults
 from vswitchctl.model.views.events import EventKind
 
 
@@ -27,12 +27,12 @@ def test_only_a_declared_mac_at_another_port_is_a_second_machine_s() -> None:
 
 def test_doctor_names_it_once() -> None:
     found = list(duplicates([seen("learned", "br-a", "wan")], INTENT))
-    (said,) = findings(found, [])
+    (said,) = find_faults(found, [])
     assert (
-        f"{MAC} belongs to t/interfaces/a:i" in said.found
-        and "behind 'wan' (port eth1 of bridge br-a)" in said.found
+        f"{MAC} belongs to t/interfaces/a:i" in said.reason
+        and "behind 'wan' (port eth1 of bridge br-a)" in said.reason
     )
-    assert not list(findings(found, [said])), "a Linux bridge has told already"
+    assert not list(find_faults(found, [said])), "a Linux bridge has told already"
 
 
 def test_one_that_comes_and_goes_is_one_event() -> None:

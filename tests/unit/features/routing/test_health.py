@@ -6,7 +6,7 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.cluster.silent_host import silent_host
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.health.part_counts import count_hidden_parts
 from vswitchctl.diagnostics.health.problems import group_faults
@@ -44,7 +44,7 @@ def next_hop_view(host, *, replies, errors=None):
     probe = NextHopProbe(f"br-{host}", owner, "web", 1, 4, 0x0A0100FE, (0x0A010001, 1), uplink, ofport=1)
     snapshot = HealthSnapshot(host, {"site": Stored(SITE, 1, {})}, Pass())
     (view,) = judge_next_hops(snapshot, [probe], {address_of(probe)} if replies else set(), errors or {})
-    return view
+    return view.as_health()
 
 
 def test_a_dead_next_hop_is_one_problem_for_all_hosts():
@@ -106,7 +106,7 @@ def gateway_views(host, *, silent=(), stopped=()):
         views.append(
             judge_gateway(SITE, gateway, heard, UplinkElection(stopped=pairs), is_active=host == "hv1")
         )
-    return views
+    return [view.as_health() for view in views]
 
 
 def test_a_gateway_that_hears_all_hosts_names_its_role():
@@ -163,7 +163,7 @@ def test_a_nat_is_full_for_as_long_as_the_cause_of_its_drops_remains(history):
     judge, router = NatJudge(), ExhaustedRouter("pool", "edge", "198.51.100.10", None)
     for usage, is_full in NAT_HISTORIES[history]:
         view = judge.view(router, usage, "hv1")
-        assert (view.is_fault, view.blocks) == (is_full, (Blockage(nat_router="edge"),) * is_full), usage
+        assert (view.is_present, view.blocks) == (is_full, (Blockage(nat_router="edge"),) * is_full), usage
 
 
 def test_a_larger_pool_discards_the_drops_of_the_former_pool():

@@ -9,7 +9,7 @@ from itertools import groupby
 from operator import attrgetter
 
 from vswitchctl.diagnostics.health.causes import host_causes
-from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.features.nat.health_checks.results import TARGET_STATES, TargetState
 from vswitchctl.features.nat.health_checks.targets import (
     CheckedTarget,
@@ -20,10 +20,11 @@ from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
+from vswitchctl.model.views.health import Blockage, Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 
 
@@ -33,7 +34,7 @@ class TargetObserver:
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
 
-    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[Fault]:
         probes = snapshot.last_pass.desired.target_probes
         if not probes:
             return
@@ -51,15 +52,15 @@ def _judge_forward(
     targets: Sequence[CheckedTarget],
     bridges: Sequence[str],
     states: Mapping[ProbeKey, TargetState],
-) -> Iterable[HealthView]:
+) -> Iterable[Fault]:
     """Return a view of each target of a port forward. Among several bridges, the first fault wins."""
     probes = snapshot.last_pass.desired.target_probes
-    views: dict[str, HealthView] = {}
+    views: dict[str, Fault] = {}
     for bridge in bridges:
         probed = [checked for checked in targets if checked.probe_key(bridge) in probes]
         all_failed = all(probes[checked.probe_key(bridge)].failed for checked in probed)
         for checked in probed:
-            if checked.text in views and views[checked.text].is_fault:
+            if checked.text in views and views[checked.text].is_present:
                 continue
             key = checked.probe_key(bridge)
             state = states.get(key, TargetState())
@@ -77,7 +78,7 @@ def _group_by_forward(topology: Topology) -> list[list[CheckedTarget]]:
 
 def _judge(
     snapshot: HealthSnapshot, checked: CheckedTarget, state: TargetState, failed: bool, all_failed: bool
-) -> HealthView:
+) -> Fault:
     """Return the health of a target.
 
     `state` is the latest result of the probe. `failed` says whether the installed flows treat the target as
@@ -89,7 +90,7 @@ def _judge(
     topology = stored.topology
     subject = f"target {checked.text} of port forward {checked.outside}"
     view = partial(
-        HealthView,
+        Fault,
         kind="forward-target",
         name=format_part_name(checked.outside, checked.text),
         topology=checked.topology,
@@ -99,7 +100,7 @@ def _judge(
     blocks = (Blockage(nat_router=checked.router, forward=checked.forward, target=checked.target.inside),)
     if state.error:
         return view(
-            health=Health.UNKNOWN,
+            severity=Health.UNKNOWN,
             reason=f"host {host} cannot check {subject}: {state.error}",
             remedy=f"Check the host: vswitchctl doctor --host {host}",
             cause=f"observation:{host}:forward-target",
@@ -108,8 +109,8 @@ def _judge(
         )
     if not failed:
         if state.has_passed:
-            return view(health=Health.OK)
-        return view(health=Health.UNCHECKED, reason=f"host {host} is still checking {subject}")
+            return view(severity=Health.OK)
+        return view(severity=Health.UNCHECKED, reason=f"host {host} is still checking {subject}")
     effect = (
         "no target passes the check, so the port forward still uses all targets"
         if all_failed
@@ -118,7 +119,7 @@ def _judge(
     service = f"{IPv4Address(checked.target.address)}:{checked.port}"
     target_host = daemons(topology).get(split_end(checked.target.end).node) or host
     return view(
-        health=Health.DOWN,
+        severity=Health.DOWN,
         reason=f"{subject} fails its health check on host {host}: "
         f"{state.failure or 'the target has only just recovered'}; {effect}",
         remedy=f"Check that the service at {service} runs and accepts connections from "

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
-from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
+from vswitchctl.diagnostics.health.check import HealthSnapshot, check_on_request
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import CROWDED
 from vswitchctl.model.entity_id import split_entity
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 
 RESIZE_COMMANDS = {
@@ -22,17 +25,17 @@ RESIZE_COMMANDS = {
 """These commands raise the size of the conntrack table, for each datapath type."""
 
 
-def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, source: str | None) -> FindingView:
+def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, source: str | None) -> Fault:
     """Return the warning for an interface that has reached its connection limit.
 
     `source` is the 'file:line' at which the interface is declared, if known.
     """
     end = split_entity(owner.entity).name
-    return FindingView(
+    return Fault(
         area="switch",
         check="connections of an interface",
-        level="warning",
-        found=(
+        severity=Health.DEGRADED,
+        reason=(
             f"interface {end} has {zone.used} connections and has used up its share of the connection "
             "table, so new connections fail"
         ),
@@ -47,12 +50,12 @@ def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, sourc
     )
 
 
-def _unreadable_limits_warning(datapath: str, error: UserError) -> FindingView:
-    return FindingView(
+def _unreadable_limits_warning(datapath: str, error: UserError) -> Fault:
+    return Fault(
         area="switch",
         check="connection limits",
-        level="warning",
-        found=(
+        severity=Health.DEGRADED,
+        reason=(
             f"cannot read the connection limits of datapath '{datapath}', so one tenant may be able to fill "
             f"the connection table that all tenants share: {error.message}"
         ),
@@ -63,15 +66,15 @@ def _unreadable_limits_warning(datapath: str, error: UserError) -> FindingView:
     )
 
 
-def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[FindingView]:
+def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[Fault]:
     table = limits.table()
     total = limits.total()
     if table and total >= table * CROWDED:
-        yield FindingView(
+        yield Fault(
             area="switch",
             check="connection limits",
-            level="warning",
-            found=(
+            severity=Health.DEGRADED,
+            reason=(
                 f"{total} of the {table} entries of the kernel's connection table are in use, so connection "
                 "limits apply, which slow down the new connections of busy interfaces"
             ),
@@ -79,12 +82,13 @@ def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[FindingView]:
         )
 
 
-def _check_connection_limits(host: RunningHost) -> Iterator[FindingView]:
+def check_connection_limits(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
     """Warn of each interface that has reached its limit of connections, and of problems with the limits."""
-    holders = find_zone_owners(host.intent, host.name)
-    needs_limits = host.connection_limits != "off" and len({holder.tenant for holder in holders.values()}) > 1
-    for datapath in bridge_by_datapath(host.desired.ovs.bridges):
-        limits = ZoneLimits(datapath, host.appctl)
+    holders = find_zone_owners(snapshot.intent, snapshot.host)
+    tenants = {holder.tenant for holder in holders.values()}
+    needs_limits = sources.settings().connection_limits != "off" and len(tenants) > 1
+    for datapath in bridge_by_datapath(snapshot.last_pass.desired.ovs.bridges):
+        limits = ZoneLimits(datapath, sources.appctl)
         try:
             counts = limits.read(holders)
         except UserError as error:
@@ -96,8 +100,10 @@ def _check_connection_limits(host: RunningHost) -> Iterator[FindingView]:
         for zone, limit in sorted(counts.items()):
             if limit.full:
                 owner = holders[zone].owner
-                source = host.intent[owner.topology].sources.get(owner.entity)
+                source = snapshot.intent[owner.topology].sources.get(owner.entity)
                 yield connection_limit_warning(owner, limit, datapath, source)
 
 
-HOOKS = DoctorHooks(switch_checks=(_check_connection_limits,))
+HOOKS = HealthHooks(
+    lambda sources: FeatureHealth((check_on_request(partial(check_connection_limits, sources)),))
+)

@@ -6,16 +6,17 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.features.libvirt_networks.network_state import find_obsolete_networks, find_obstacle
+from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
-_finding = partial(FindingView, area="libvirt", level="warning")
+_fault = partial(Fault, area="libvirt", severity=Health.DEGRADED)
 
 
-def libvirt_network_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iterator[FindingView]:
+def libvirt_network_faults(intent: Intent, host: str, domains: ObservedDomains) -> Iterator[Fault]:
     """Yield `vswitchctl doctor` warnings about this host's libvirt networks and their VM NICs."""
     wanted = list_desired_libvirt_networks(host, *intent.values())
     uris = {item.uri for item in domains.networks} | {item.uri for item in domains.domains}
@@ -29,15 +30,15 @@ def libvirt_network_findings(intent: Intent, host: str, domains: ObservedDomains
             problems[owner] = obstacle.message, obstacle.remedy
     for owner, (problem, known_remedy) in sorted(problems.items()):
         remedy = known_remedy or f"to see the details, run: vswitchctl show topology {owner.topology}"
-        yield _finding(check="members", found=f"{owner.text}: {problem}", remedy=remedy)
+        yield _fault(check="members", reason=f"{owner.text}: {problem}", remedy=remedy)
     for name, stored in intent.items():
         for claim in stored.refused_claims:
-            yield _finding(check="members", found=f"{name}: {claim.text}", remedy=claim.remedy)
+            yield _fault(check="members", reason=f"{name}: {claim.text}", remedy=claim.remedy)
     for network, users in find_obsolete_networks(wanted.values(), domains):
         if users:
-            yield _finding(
+            yield _fault(
                 check="members",
-                found=(
+                reason=(
                     f"the libvirt network '{network.name}' is no longer in any topology and has no "
                     f"connectivity, but these VMs still use it: {', '.join(users)}"
                 ),
