@@ -22,6 +22,7 @@ from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import Alone
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.cli.common.durations import parse_since
+from vswitchctl.client import Client
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.hosts import PeerRequest
@@ -91,6 +92,23 @@ def test_the_events_of_all_hosts_are_merged_by_time(shell: CommandLine, site: Tw
     assert words(shell.run("events", "--since", between).out) == expected[2:]
     assert words(shell.run("events", "--host", "hv2").out) == ["port.up second"]
     assert [event["host"] for event in json.loads(shell.run("events", "--json").out)] == ["hv1", "hv2", "hv1"]
+
+
+def test_kinds_from_a_later_release_are_shown(shell: CommandLine, site: TwoHosts, api: Served) -> None:
+    later = site.other.service
+    later.journal.record(NewEvent(EventKind("cable.bent"), "too far"))
+    cable = HealthView(host="hv2", kind="cable", name="c1", health="down", reason="c1 is bent", cause="c1")
+    later.health_views += (cable,)
+    record(site.own, "known")
+
+    assert words(shell.run("events").out) == ["hv2 cable.bent too far", "hv1 port.up known"]
+    assert words(shell.run("events", "--kind", "port").out) == ["hv1 port.up known"]
+    assert "down: c1 is bent" in shell.run("show", "health").out
+    with Client(socket=shell.socket) as client:
+        assert [fault.kind for fault in client._api.faults()] == ["cable"]
+    with Client(socket=api.socket) as client:
+        event = next(client.events())
+        assert (event.kind, event.kind.subject) == ("cable.bent", "cable")
 
 
 def test_a_silent_host_is_named(shell: CommandLine, site: TwoHosts) -> None:

@@ -15,6 +15,7 @@ from tests.support.api.served_tls import ServedTls
 from tests.support.browser import FAILED_REQUEST, assert_accessible, card, rows, save_screenshot, show
 from tests.support.paths import TOPOLOGIES
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.objects import AddressView, NatView
 from vswitchctl.model.views.tokens import Role
@@ -293,3 +294,12 @@ def test_the_status_is_requested_less_often_than_the_health(healthy_page: Page, 
     with page.expect_request("**/status"):
         api.service.health_views = (fault("dhcp", "networks/red-lan", "dnsmasq is stopped"),)
     expect(page.locator("#health.bad")).to_contain_text("dnsmasq is stopped")
+
+
+def test_kinds_from_a_later_release_are_shown(open_ui, api) -> None:
+    api.service.health_views = (fault("cable", "", "the cable is bent"),)
+    api.service.journal.record(NewEvent(EventKind("cable.bent"), "somebody bent a cable"))
+    page = open_ui()
+    expect(card(page, "Problems")).to_contain_text("the cable is bent")
+    page.get_by_role("navigation", name="Main").get_by_role("link", name="Events").click()
+    expect(page.locator("main")).to_contain_text("somebody bent a cable")

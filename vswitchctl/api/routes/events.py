@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 from fastapi import Depends, Header, Query, Request
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.dependencies import HostDep
+from vswitchctl.api.dependencies import HostDep, caller_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import array
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
@@ -40,6 +40,7 @@ Format = Literal["sse", "json", "ndjson"]
 
 
 async def _kinds(
+    request: Request,
     kind: Annotated[
         list[str] | None,
         Query(
@@ -52,6 +53,8 @@ async def _kinds(
 ) -> frozenset[str]:
     words = ",".join(kind or ()).split(",")
     kinds = frozenset(word.strip() for word in words if word.strip())
+    if caller_of(request).host:  # A host with a later release may ask for a kind that this one lacks.
+        return kinds
     valid_kinds = sorted({*SUBJECTS, *(event_kind.value for event_kind in EventKind)})
     # Report the first unknown kind, if there is one.
     for name in kinds - set(valid_kinds):

@@ -2,35 +2,49 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
-from fastapi import Query, Request
+from fastapi import Depends, Query, Request
+from fastapi.exceptions import RequestValidationError
 
-from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, in_thread
 from vswitchctl.api.fan_out import Peers, is_of_one, peers_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.status import parse_successful_replies, read_status
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
-from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.health_parts import PARTS, PartKind
 from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.views.common import OR_LATER_VALUE
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.status import StatusView
 
 router = noun_router("health")
 
 
-@router.get("/health")
-@access(tenants=True)
-def health(
-    host: HostDep,
+async def _kinds(
+    request: Request,
     kind: Annotated[
-        list[PartKind] | None,
+        list[Annotated[PartKind, OR_LATER_VALUE]] | None,
         Query(
             description="Return only the network components of these kinds, for example `uplink` or `bond`."
         ),
     ] = None,
+) -> Sequence[str]:
+    # A host with a later release may ask for a kind that this one lacks.
+    if kind and not caller_of(request).host and not set(kind).issubset(PARTS):
+        error = {"type": "literal_error", "loc": ("query", "kind"), "msg": f"choose from {', '.join(PARTS)}"}
+        raise RequestValidationError([error])
+    return kind or ()
+
+
+@router.get("/health")
+@access(tenants=True)
+def health(
+    host: HostDep,
+    kinds: Annotated[Sequence[str], Depends(_kinds)],
     faults: Annotated[
         bool, Query(description="List only the parts of the network that have a fault.")
     ] = False,
@@ -45,7 +59,7 @@ def health(
     ] = False,
 ) -> tuple[HealthView, ...]:
     """List the health of each part of the network, as the hosts observe it now."""
-    views = host.health.views(kind or (), after_change=after_change)
+    views = host.health.views(kinds, after_change=after_change)
     return tuple(view for view in views if view.is_fault or not faults)
 
 

@@ -26,7 +26,7 @@ def count_parts(views: Sequence[HealthView], hidden: Mapping[PartKind, int]) -> 
     counts = defaultdict[PartKind, Counter[Health]](Counter)
     for part in _distinct_parts(views):
         counts[part.kind][part.health] += 1
-    for kind in KINDS:
+    for kind in dict.fromkeys((*KINDS, *counts)):  # A host with a later release may report further kinds.
         count = counts[kind] + Counter({Health.UNCHECKED: hidden.get(kind, 0)})
         if count:
             yield PartCount(

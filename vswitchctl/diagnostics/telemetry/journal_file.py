@@ -65,8 +65,7 @@ class JournalFile(Worker):
                 run_id, last_number = mark.groups()
                 last_number_by_run[run_id.decode()] = int(last_number)
                 continue
-            # A crash can tear a line, and a newer release may have written an unknown kind of event.
-            with suppress(ValidationError):
+            with suppress(ValidationError):  # A crash can tear a line.
                 event = EventView.model_validate_json(line)
                 # A write that failed halfway is repeated from its beginning, which duplicates events.
                 is_new = event.number > (events[-1].number if events else 0)

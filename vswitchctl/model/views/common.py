@@ -5,8 +5,11 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Self
 
-from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler
+from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, WrapValidator
 from pydantic_core import CoreSchema
+
+OR_LATER_VALUE = WrapValidator(lambda value, validate: value if isinstance(value, str) else validate(value))
+"""Makes a `Literal` accept any text, as a later release may add a value. The schema lists the known ones."""
 
 
 class View(BaseModel):

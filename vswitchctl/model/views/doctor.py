@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views.common import OnHost
+from vswitchctl.model.views.common import OR_LATER_VALUE, OnHost
 
 Level = Literal["ok", "warning", "error"]
 Area = Literal[
@@ -20,7 +20,7 @@ class FindingView(OnHost):
     The level `error` means that something does not work, or is exposed to unauthorized access.
     """
 
-    area: Area
+    area: Annotated[Area, OR_LATER_VALUE]
     check: str = Field(description="The short name of the check.")
     level: Level
     found: str

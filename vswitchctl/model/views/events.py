@@ -111,6 +111,15 @@ class EventKind(StrEnum):
     EVENTS_LOST = "events.lost"
     """The client missed events that the daemon no longer stores. No filter hides this event."""
 
+    @classmethod
+    def _missing_(cls, value: object) -> EventKind | None:
+        """Accept a kind that a later release has added, without making it a member."""
+        if not isinstance(value, str):
+            return None
+        kind = str.__new__(cls, value)
+        kind._name_ = kind._value_ = value
+        return kind
+
     @property
     def subject(self) -> str:
         return self.partition(".")[0]
@@ -143,7 +152,7 @@ class EventView(View):
         description=("The sequence number of the event. The numbers continue when the daemon restarts.")
     )
     time: datetime = Field(description="The time at which the daemon recorded the event.")
-    kind: EventKind = Field(description="The kind of the event.")
+    kind: EventKind = Field(description="The kind of the event. A later release may add kinds.")
     topology: str = Field(
         "", description="The topology that the event is about. Empty if the event is not about a topology."
     )

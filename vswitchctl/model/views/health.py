@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from pydantic import Field
 
 from vswitchctl.model.health_parts import PartKind
-from vswitchctl.model.views.common import OnHost, View
+from vswitchctl.model.views.common import OR_LATER_VALUE, OnHost, View
 
 
 class Health(StrEnum):
@@ -114,7 +114,9 @@ class HealthView(OnHost):
     entity: str = Field(
         "", description="The topology object that the monitored component belongs to, such as 'nodes/rack'."
     )
-    kind: PartKind
+    kind: Annotated[PartKind, OR_LATER_VALUE] = Field(
+        description="The kind of the part. A later release may add kinds."
+    )
     name: str = Field(
         description=(
             "The name of the monitored component, such as a device name or an IP address. The name is "

@@ -60,3 +60,11 @@ def test_events_are_saved_when_the_disk_has_room_again(tmp_path, caplog):
     (tmp_path / "events").unlink()
     assert file._save_new_events() is None, "an idle daemon has no timer"
     assert messages(run(tmp_path)) == ["a"]
+
+
+def test_an_event_of_a_later_release_is_restored(tmp_path):
+    run(tmp_path, event("a"), event("b"))
+    file = tmp_path / "events"
+    file.write_text(file.read_text().replace("port.up", "cable.bent", 1))
+    run(tmp_path, event("c"))
+    assert [view.kind for view in run(tmp_path).after(0).events] == ["cable.bent", "port.up", "port.up"]
