@@ -31,6 +31,7 @@ from dummy_switch import Switch
 from stand_ins import BRIDGE
 from usage import cpu_seconds
 
+from tests.support.compiled_parts import ofctl_text
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT
 from vswitchctl.drivers.openflow.dump_portions import dump_all_flows
@@ -40,7 +41,6 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import conjunction, ct, load, output, pop_vlan, push_vlan, set_vlan
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import Table

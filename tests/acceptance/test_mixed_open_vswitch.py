@@ -15,7 +15,7 @@ from tests.support.database.cluster_hosts import Host, hosts
 from tests.support.installed.other_servers import link_ovsdb_programs
 from tests.support.waiting import until
 from vswitchctl.drivers.processes import intent_server
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.errors import Unreachable
 
 
 class MixedCluster:
@@ -40,7 +40,7 @@ class MixedCluster:
                 patch.setattr(intent_server, "schema_file", lambda: self.next_schema)
             yield patch
 
-    def start_hv3_as_the_previous_release_did(self) -> None:
+    def start_hv3_without_compatibility_options(self) -> None:
         with self.on(self.hv3) as patch:
             self.hv3.embedded.down()
             patch.setattr(intent_server, "compatibility_options", tuple)
@@ -91,17 +91,8 @@ def test_either_member_may_convert_the_schema(cluster: MixedCluster, order: tupl
         until(lambda: cluster.hv1.db.own_topologies() == {"shop", "later"}, "hv1 has all data")
 
 
-def test_a_server_of_the_previous_release_is_restarted_before_it_converts(cluster: MixedCluster) -> None:
-    cluster.start_hv3_as_the_previous_release_did()
-    with cluster.on(cluster.hv3, next_release=True):
-        with pytest.raises(UserError, match="would crash members"):
-            cluster.hv3.upkeep.upgrade()
-        cluster.hv3.embedded.up_intent()
-    cluster.assert_all_members_serve_the_next_schema()
-
-
 def crash_the_older_members(cluster: MixedCluster) -> None:
-    cluster.start_hv3_as_the_previous_release_did()
+    cluster.start_hv3_without_compatibility_options()
     run("ovsdb-client", "--no-leader-only", "convert", cluster.hv3.remote, str(cluster.next_schema))
     for host in (host for host in cluster.members if cluster.releases[host.settings.host] == 12):
         until(lambda host=host: host.embedded.status()["intent"] is None, "the older server has aborted")

@@ -22,7 +22,7 @@ from tests.support.installed.rack import MANAGEMENT_NIC, Rack
 from tests.support.installed.restore_steps import BACKUP, let_the_timer_back_up
 from tests.support.installed.roots import PLAIN_HOST, prepared_root
 from tests.support.installed.sockets import accept, connect, listen
-from tests.support.releases import PREVIOUS_RELEASE, RELEASE_0_8_0, Release
+from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.waiting import until
 from vswitchctl import __version__
 
@@ -101,12 +101,9 @@ def read_files(host: Host) -> dict[str, str]:
     return {file: host.path(file).read_text() for file in FILES if host.path(file).exists()}
 
 
-@pytest.mark.parametrize("release", [PREVIOUS_RELEASE, RELEASE_0_8_0], ids=["previous", "with conffiles"])
-def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(
-    hosts: Hosts, tmp_path: Path, release: Release
-) -> None:
+def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(hosts: Hosts, tmp_path: Path) -> None:
     host, package = boot(hosts, "hv1"), with_changed_files(prepared_package(native_release()), tmp_path)
-    upgrade(host, previous_package(release))
+    upgrade(host, previous_package())
     host.run(f"""
         ip address add 192.0.2.1/32 dev lo
         vswitchctl cluster init --address 192.0.2.1
@@ -126,7 +123,8 @@ def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(
         dpkg -i obstacle.deb
     """)
     assert "trying to overwrite" in install(host, package).stdout
-    assert release.version in host.run("vswitchctl --version; vswitchctl restart; dpkg --purge obstacle")
+    assert PREVIOUS_RELEASE.version in host.run("vswitchctl --version")
+    host.run("vswitchctl restart; dpkg --purge obstacle")
     assert read_files(host) == before
 
     output = upgrade(host, package)

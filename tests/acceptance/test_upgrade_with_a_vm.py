@@ -1,4 +1,4 @@
-"""A VM loses no packet when an upgrade from 0.8.0 replaces the Linux bridge of its checksum detour."""
+"""A VM loses no packet when its host is upgraded from the previous release."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from tests.support.installed.previous_release import previous_package
 from tests.support.installed.roots import HYPERVISOR, prepared_root
 from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.installed.vms import Vm, upload_image
-from tests.support.releases import RELEASE_0_8_0
 from tests.support.waiting import until
 
 TOPOLOGY = """
@@ -21,7 +20,6 @@ nodes:
   br-a: {kind: bridge, datapath: netdev}
   client: {kind: namespace, bridge: br-a, interfaces: {eth0: {network: web, ip: 10.1.0.2/24}}}
 """
-LINUX_BRIDGES = "ip -brief link show type bridge"
 
 
 def test_a_vm_on_the_userspace_datapath_keeps_its_traffic(hosts):
@@ -29,7 +27,7 @@ def test_a_vm_on_the_userspace_datapath_keeps_its_traffic(hosts):
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package))
     host.write("/etc/libvirt/qemu.conf", QEMU_CONF)
     upload_image(host)
-    host.install_package(previous_package(RELEASE_0_8_0))
+    host.install_package(previous_package())
     host.write("/root/t.yaml", TOPOLOGY)
     host.run("systemctl try-restart libvirtd; vswitchctl apply /root/t.yaml --yes")
     vm = Vm("web1", host)
@@ -37,14 +35,13 @@ def test_a_vm_on_the_userspace_datapath_keeps_its_traffic(hosts):
     vm.create("--network network=web")
     vm.attach_console(host)
     address = vm.request_lease()
-    assert len(host.run(LINUX_BRIDGES).splitlines()) == 2
 
     with connect(host.path("/run/netns/client"), address, 7) as connection:
         host.run(
             f"ip netns exec client ping -i 0.005 {address} >/root/pings 2>&1 </dev/null & echo $! >/root/pid"
         )
         host.install_package(package)
-        until(lambda: len(host.run(LINUX_BRIDGES).splitlines()) == 1, "only libvirt's bridge is left")
+        until(lambda: host.succeeds("vswitchctl status"), "the new daemon has taken over")
         assert_echoes(connection, "after the upgrade")
         host.run("kill -TERM $(cat /root/pid)")
     answered = sorted(map(int, re.findall(r"bytes from .* icmp_seq=(\d+)", host.run("cat /root/pings"))))

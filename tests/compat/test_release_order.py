@@ -3,19 +3,17 @@
 import ast
 import re
 import subprocess
-from types import SimpleNamespace
 
 import pytest
 
 from tests.support.paths import ROOT
 from tests.support.promises.promise_list import read_releases
 from vswitchctl import __version__
-from vswitchctl.diagnostics.doctor.hosts import _check_unfiltered_members
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.releases import Release, parse_version
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.views.vms import MigrationRequest
-from vswitchctl.planning.older_hosts import _require_releases, hosts_before
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning import older_hosts
 
 HOSTS = {version: StoredHost(version, version) for version in ("0.8.0", "0.9.0", "0.10.0")}
 ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
@@ -28,28 +26,11 @@ def test_this_release_follows_the_recorded_ones():
     assert parse_version("0.10.0+debian12.20261231.0012") > parse_version("0.9.0+debian13.20270101.0000")
 
 
-def test_only_older_hosts_count_as_older():
-    assert hosts_before((0, 9, 0), HOSTS, HOSTS) == ["0.8.0"]
-    assert hosts_before((0, 10, 0), HOSTS, HOSTS) == ["0.8.0", "0.9.0"]
-
-
-def test_a_refusal_names_the_newest_release_that_the_keys_need():
+def test_a_refusal_names_the_newest_release_that_the_keys_need(monkeypatch):
     needed = {Release("0.9.0"): ["older_key"], Release("0.10.0"): ["newer_key"]}
-    with pytest.raises(Conflict, match=r"'newer_key': 0\.8\.0, 0\.9\.0"):
-        _require_releases(needed, HOSTS, HOSTS, None)
-
-
-def test_doctor_asks_to_upgrade_only_the_older_member():
-    members = [SimpleNamespace(name=name, version=name, database="cluster") for name in HOSTS]
-    (finding,) = _check_unfiltered_members(members)
-    assert finding.found.startswith("member 0.8.0 ")
-
-
-def test_a_newer_host_gets_the_options_of_a_migration():
-    request = MigrationRequest(to="hv2", time_limit=5)
-    request.check_release("hv1", "0.10.0")
-    with pytest.raises(Conflict):
-        request.check_release("hv1", "0.8.0")
+    monkeypatch.setattr(older_hosts, "required_releases", lambda _: needed)
+    with pytest.raises(Conflict, match=r"'newer_key': 0\.8\.0, 0\.9\.0;"):
+        older_hosts.refuse_new_keys(Topology(name="t"), HOSTS)
 
 
 @pytest.mark.parametrize(("installed", "other", "code"), [("0.9.0", "0.10.0", 1), ("0.10.0", "0.9.0", 0)])
@@ -70,7 +51,7 @@ def comparisons_of_text(source):
 
 
 def test_no_module_compares_the_text_of_versions():
-    assert list(comparisons_of_text("old = host.version < FILTERED_REPORTS")) != []
+    assert list(comparisons_of_text("old = host.version < OLDEST")) != []
     found = []
     for file in (ROOT / "vswitchctl").rglob("*.py"):
         source = file.read_text()

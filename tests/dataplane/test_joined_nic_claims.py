@@ -153,10 +153,6 @@ def cluster(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
         run("ovsdb-client", "transact", remote, json.dumps(["vswitchctl", *wipe]))
 
 
-def shorten_takeovers(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
-    monkeypatch.setattr("vswitchctl.intent.joined_nic_claims.TAKEOVER_TIMEOUT", seconds)
-
-
 @pytest.mark.parametrize(
     "forgery",
     [pytest.param(name, marks=[pytest.mark.default] if name == "same domain" else []) for name in FORGERIES],
@@ -284,10 +280,7 @@ def test_a_released_address_is_given_to_another_mac_last(cluster: Cluster) -> No
         assert (len(addresses), released in addresses) == (count, count == 254)
 
 
-def test_an_older_release_recovers_a_vm_after_the_loss_of_its_host(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    shorten_takeovers(monkeypatch, 1.0)
+def test_a_takeover_that_an_older_release_has_stored_stays_in_effect(cluster: Cluster) -> None:
     interfaces = cluster.everywhere()[0][2]
     cluster.transact("hv3", veto_note("hv3", "site").deletion())  # The lost host ran an older release too.
     cluster.hosts["hv2"].set_state("running")
@@ -306,10 +299,7 @@ def test_an_older_release_recovers_a_vm_after_the_loss_of_its_host(
     assert cluster.nic(cluster.connect("hv1")) == recovered[0]
 
 
-def test_a_vm_stays_with_a_host_whose_daemon_is_stopped(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    shorten_takeovers(monkeypatch, 0.0)
+def test_a_vm_stays_with_a_host_whose_daemon_is_stopped(cluster: Cluster) -> None:
     before = cluster.everywhere()
     cluster.forge("hv1")
     assert cluster.everywhere() == before
@@ -414,13 +404,10 @@ def test_a_node_stays_in_place_when_a_host_on_its_way_leaves_the_topology(cluste
     assert host_of_namespace(cluster) == "hv3"
 
 
-def test_a_waiting_forgery_gains_nothing_from_migrations(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_waiting_forgery_gains_nothing_from_migrations(cluster: Cluster) -> None:
     cluster.forge("hv1")
     cluster.settle("hv3")
     interfaces = cluster.everywhere()[0][2]
-    shorten_takeovers(monkeypatch, 0.0)
     for source, destination in (("hv3", "hv2"), ("hv2", "hv3"), ("hv3", "hv2")):
         move = Move(source, "site", "vm1", 1, destination, f"br{source[-1]}")
         cluster.hosts[destination].set_state("running")

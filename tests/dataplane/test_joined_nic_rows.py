@@ -13,10 +13,11 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.commands import run
+from tests.support.compiled_parts import compile_services
 from tests.support.database.clients import Client
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
+from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace
 from vswitchctl.features.libvirt_networks.joined_nic_reports import JoinedNicReporter
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains

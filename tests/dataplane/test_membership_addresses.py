@@ -11,7 +11,6 @@ import pytest
 from tests.support.database.only_member import SUBNET, Member
 from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.cluster.raft_addresses import replace_addresses
-from vswitchctl.drivers.processes.database_copy import DATABASE, transact
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, Forbidden, UserError
 from vswitchctl.membership import decisions
@@ -99,13 +98,6 @@ def test_a_wrong_address_changes_nothing(member: Member, address: str, members: 
     with pytest.raises(UserError, match=reason):
         AddressChange(member.settings, address, members).run(lambda: pytest.fail("the daemon was stopped"))
     assert IntentServer(member.settings).address() == member.contact.location.raft
-
-
-def test_the_only_member_does_not_leave_an_older_host_behind(member: Member) -> None:
-    row = {"name": "hv2", "version": "0.8.0"}
-    transact(IntentServer(member.settings).remote, DATABASE, [{"op": "insert", "table": "Host", "row": row}])
-    with pytest.raises(Conflict, match=r"could not follow .*: hv2"):
-        AddressChange(member.settings, f"{SUBNET}.9", {}).run(lambda: pytest.fail("the daemon was stopped"))
 
 
 def test_a_join_names_the_setting_that_has_the_old_address(member: Member) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.compiled_parts import ofctl_text
 from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.ryu_stats import FlowSelection, read_stats
@@ -19,7 +20,7 @@ from vswitchctl.pipeline import actions as act
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC
-from vswitchctl.pipeline.decode import describe, ofctl_text
+from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.fields import FIELDS, Field
 from vswitchctl.pipeline.registers import (

@@ -13,7 +13,6 @@ from tests.support.database.clients import SECONDS, Client, document_write
 from tests.support.database.joined_nic_hosts import JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
-from vswitchctl.drivers.processes.database_copy import DATABASE, transact
 from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
 from vswitchctl.intent import reservations
 from vswitchctl.intent.reserved_nics import reserve_host_addresses
@@ -138,16 +137,6 @@ def test_a_released_reservation_renumbers_nothing(site, first):
         (nic,) = release_vm(client, None, "52:54:00:00:00:01").nics
     assert (nic.topology, nic.network) == ("site", "web")
     assert site.change(WIDE) == {**first, "vm1": second["vm1"]}
-
-
-def test_the_upgrade_of_a_host_renumbers_nothing(site, first):
-    second = site.change(BLOCKING)
-    site.apply(WIDE)
-    update = {"op": "update", "table": "Host", "where": [["name", "==", "hv2"]], "row": {"version": "0.9.0"}}
-    transact(site.remote, DATABASE, [update])
-    with site.on() as client:
-        client.prune_recoveries()
-    assert site.report() == second
 
 
 @EACH_MISTAKE

@@ -14,8 +14,7 @@ import pytest
 from tests.support.database.clients import SECONDS, Client, Open, connect, lans, rich
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.paths import ROOT
-from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, grant_roles
-from vswitchctl.drivers.processes.database_copy import DATABASE, send_request, transact
+from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.schema_file import schema_path
@@ -95,13 +94,3 @@ def test_the_package_refuses_a_release_that_lacks_a_stored_key(tmp_path: Path) -
         assert (accepted.returncode, accepted.stderr) == (0, "")
         assert prerm("failed-upgrade", "9.1.0+debian12.1").returncode == 1
         assert prerm("failed-upgrade", "9.0.0+debian13.1").returncode == 0
-
-
-def test_an_interrupted_upgrade_gets_its_missing_permissions(tmp_path: Path) -> None:
-    permissions = {"table": "RBAC_Permission", "where": []}
-    with intent_server() as server:
-        grant_roles(server.remote)
-        transact(server.remote, DATABASE, [{"op": "update", **permissions, "row": {"table": "Host"}}])
-        convert_served(server.remote, schema_path(), tmp_path / "intent.db")
-        (result,) = transact(server.remote, DATABASE, [{"op": "select", **permissions}])
-    assert {row["table"] for row in result["rows"]} == HOST_MAY_WRITE.keys()

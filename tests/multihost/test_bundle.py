@@ -12,9 +12,8 @@ from tests.support.bundles import Bundle
 from tests.support.lab.labs import Lab
 from tests.support.lab.releases import installed
 from tests.support.paths import TOPOLOGIES
+from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.waiting import until
-
-RELEASE_0_9 = "9b45ecea"
 
 
 @pytest.mark.timeout(600)
@@ -30,7 +29,7 @@ def test_a_bundle_has_all_reachable_hosts_and_names_the_rest(
     def hosts_with(bundle: Bundle, name: str) -> list[str]:
         return [host for host in ("hv1", "hv2", "hv3") if bundle.files.get(f"hosts/{host}/{name}")]
 
-    monkeypatch.setenv("PYTHONPATH", str(installed(tmp_path, RELEASE_0_9)))
+    monkeypatch.setenv("PYTHONPATH", str(installed(tmp_path, PREVIOUS_RELEASE.commit)))
     monkeypatch.setenv("PYTHONSAFEPATH", "1")
     with lab.running():
         monkeypatch.undo()
@@ -39,8 +38,7 @@ def test_a_bundle_has_all_reachable_hosts_and_names_the_rest(
         bundle = collect("mixed")
         for name in ("host.jsonl", "status.json", "doctor.jsonl", "events.jsonl", "flows.jsonl"):
             assert hosts_with(bundle, name) == ["hv1", "hv2", "hv3"], bundle.contents
-        assert hosts_with(bundle, "logs/daemon.log") == ["hv1", "hv2"]
-        assert "older than" in bundle.contents["missing"]["hosts/hv3/versions, settings and logs"]
+        assert hosts_with(bundle, "logs/daemon.log") == ["hv1", "hv2", "hv3"]
 
         lab.ok("fail", "host", "hv3")
         os.kill(lab.machine("hv2").processes()["db"], signal.SIGSTOP)

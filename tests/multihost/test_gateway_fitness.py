@@ -10,9 +10,7 @@ import pytest
 
 from tests.support.lab.nat_site import SERVER, THREE_HOSTS, NatSite
 from tests.support.waiting import until
-from vswitchctl.features.lan.elector import UPGRADE_TIME
 from vswitchctl.features.lan.peer_reach import RETRY_INTERVAL
-from vswitchctl.features.lan.saved_elections import FILE_NAME
 from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, HANDOVER_TIME, PROBATION_TIME
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL
 
@@ -42,18 +40,6 @@ def lab(shared_lab: NatSite) -> NatSite:
     shared_lab.wait_for_active("hv3")
     shared_lab.wait_for_active("hv3", "wan")
     return shared_lab
-
-
-@pytest.fixture
-def settled_lab(lab: NatSite) -> NatSite:
-    """Return the lab once its new daemons no longer allow for peers with release 0.9.0."""
-    files = [lab.machine(host).path(f"/var/lib/vswitchctl/{FILE_NAME}") for host in lab.order]
-    until(
-        lambda: all('"has_older_peers":false' in file.read_text() for file in files),
-        "no host expects older peers",
-        2 * UPGRADE_TIME,
-    )
-    return lab
 
 
 def without_vlan(lab: NatSite, host: str, vlan: int) -> AbstractContextManager[None]:
@@ -89,8 +75,7 @@ def test_a_restarted_switch_gets_its_connections_back_before_its_gateways(
         time.sleep(HANDOVER_TIME)
 
 
-def test_losing_one_outside_network_leaves_the_other_alone(settled_lab: NatSite) -> None:
-    lab = settled_lab
+def test_losing_one_outside_network_leaves_the_other_alone(lab: NatSite) -> None:
     before = history(lab, "wan")
     with lab.downloads("desk", "provider"), without_vlan(lab, "hv3", OUTSIDE_VLAN):
         lab.wait_for_active("hv2")
@@ -137,8 +122,7 @@ def test_a_standby_host_whose_vlan_returns_to_the_router_first_takes_nothing(lab
     assert lab.nat_works()
 
 
-def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(settled_lab: NatSite) -> None:
-    lab = settled_lab
+def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(lab: NatSite) -> None:
     before = history(lab, "outside")
     with lab.downloads("postbox"):
         with without_vlan(lab, "hv3", 103):
@@ -152,10 +136,7 @@ def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(settled_la
     assert history(lab, "outside") == before
 
 
-def test_a_host_without_an_inside_vlan_gets_no_nat_even_from_a_host_in_maintenance(
-    settled_lab: NatSite,
-) -> None:
-    lab = settled_lab
+def test_a_host_without_an_inside_vlan_gets_no_nat_even_from_a_host_in_maintenance(lab: NatSite) -> None:
     before = history(lab, "wan")
     with lab.downloads("postbox"), lab.downloads("public"):
         with without_vlan(lab, "hv3", DB_VLAN):

@@ -19,7 +19,7 @@ from tests.support.lab.nat_site import THREE_HOSTS, NatSite
 from tests.support.lab.releases import installed
 from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.paths import TOPOLOGIES
-from tests.support.releases import PREVIOUS_RELEASE, RELEASE_0_1_0
+from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE
 from tests.support.traffic.qdisc_drops import QdiscDrops
 from tests.support.waiting import until
 from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME
@@ -118,10 +118,10 @@ def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
 
 
 @pytest.mark.alone
-def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
+def test_a_host_that_is_too_old_is_named_and_loses_no_packet_and_nothing_stored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release = str(installed(tmp_path, RELEASE_0_1_0.commit))
+    release = str(installed(tmp_path, FIRST_RELEASE.commit))
     file = tmp_path / "three-hosts.yaml"
     file.write_bytes((TOPOLOGIES / "three-hosts.yaml").read_bytes())
     lab, former = Lab(file), ("env", f"PYTHONPATH={release}", "vswitchctl")
@@ -135,16 +135,18 @@ def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
         lab.up()
         monkeypatch.undo()
         lab.run("hv1", *former, "token", "create", "--name", "laptop", "--role", "viewer")
+        file.write_text(file.read_text().replace("description: two", "description: still two"))
+        lab.run("hv3", *former, "apply", str(file), "--yes")
         assert versions() == ["0.1.0"] * 3
         pings = Pings(lab, tmp_path, PINGS)
         for number, host in enumerate(HOSTS):
             lab.run(host, "vswitchctl", "restart")
             assert versions().count("0.1.0") == 2 - number
-            assert json.loads(lab.run("hv3", "vswitchctl", "trace", "red-1", "red-3", "--json"))["delivered"]
-            if number == 0:  # written by an old daemon, made by both
-                file.write_text(file.read_text().replace("description: two", "description: still two"))
-                lab.run("hv3", *former, "apply", str(file), "--yes")
+            for command in ("doctor", "status"):
+                words = " ".join(lab.output("hv1", "vswitchctl", command).split())
+                assert ("host hv3 runs release 0.1.0, which is too old" in words) == (host != "hv3"), words
             until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are in sync")
+        assert json.loads(lab.run("hv3", "vswitchctl", "trace", "red-1", "red-3", "--json"))["delivered"]
         convert_the_cluster(lab)
         pings.assert_none_was_lost()
         history = lab.run("hv2", "vswitchctl", "history", "three-hosts")

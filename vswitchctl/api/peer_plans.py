@@ -20,11 +20,10 @@ from vswitchctl.api.topology_parsing import FileName, read_document
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.proposal import FIRST_RELEASE, Proposal, ProposedChange, encode_proposal
+from vswitchctl.planning.proposal import Proposal, ProposedChange, encode_proposal
 
 JSON_HEADERS: Final = {"content-type": "application/json"}
 
@@ -111,13 +110,8 @@ class PeerPlans:
         return with_equal_value
 
     def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
-        """Send the change to the hosts whose release understands it, and return their pending replies."""
-        capable_hosts = {
-            name
-            for name, host in self._peers.registered().items()
-            if name in hosts and parse_version(host.version) >= FIRST_RELEASE
-        }
-        if not capable_hosts:
+        """Send the change to the hosts, and return their pending replies."""
+        if not hosts:
             return {}
         proposal = change.propose()
         body = encode_proposal(proposal, with_sources=change.flows)
@@ -129,7 +123,7 @@ class PeerPlans:
         headers = {**JSON_HEADERS, CHANGE_HEADER: "1"}
         content = body.model_dump_json().encode()
         question = PeerRequest(f"{PREFIX}/topologies:plan", query, "POST", headers, content)
-        return self._peers.ask_all(question, capable_hosts)
+        return self._peers.ask_all(question, hosts)
 
     def _send_document(self, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
         return self._peers.ask_all(self._document_request, hosts) if hosts else {}

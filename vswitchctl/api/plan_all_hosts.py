@@ -93,12 +93,7 @@ def _plan_from_reply(host: str, reply: list[PlanView] | VswitchctlError, local_p
         return _plan_of_unreachable_host(host, reply, local_plan)
     if isinstance(reply, VswitchctlError):
         raise type(reply)(f"on host '{host}': {reply.message}", reply.remedy)
-    received_plan = reply[0]
-    plan = received_plan.located(host)
-    # Older releases do not send this field.
-    if "interruptions" in received_plan.model_fields_set:
-        return plan
-    return _with_unknown_interruptions(plan, host, "runs a release before 0.10.0", local_plan)
+    return reply[0].located(host)
 
 
 def _plan_of_unreachable_host(host: str, error: VswitchctlError, local_plan: PlanView) -> PlanView:
@@ -111,16 +106,16 @@ def _plan_of_unreachable_host(host: str, error: VswitchctlError, local_plan: Pla
     plan = PlanView(
         topology=local_plan.topology, generation=local_plan.generation, changes=(), warning_details=(warning,)
     )
-    return _with_unknown_interruptions(plan, host, "did not answer", local_plan)
+    return _with_unknown_interruptions(plan, host, local_plan)
 
 
-def _with_unknown_interruptions(plan: PlanView, host: str, reason: str, local_plan: PlanView) -> PlanView:
+def _with_unknown_interruptions(plan: PlanView, host: str, local_plan: PlanView) -> PlanView:
     """Say in the plan of a host that its connections are unknown, if the change can cut any."""
     if not local_plan.may_cut_connections:
         return plan
     unknown = InterruptionView(
         kind=InterruptionKind.UNKNOWN,
         hosts=(host,),
-        message=f"may cut connections on host '{host}', which could not be asked because it {reason}",
+        message=f"may cut connections on host '{host}', which could not be asked because it did not answer",
     )
     return plan.model_copy(update={"interruptions": (unknown,)})

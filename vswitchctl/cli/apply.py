@@ -25,7 +25,7 @@ from vswitchctl.cli.common.output import (
     print_text,
 )
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.cli.plan import VerboseOption, declared_part, flow_total, show_plan
+from vswitchctl.cli.plan import VerboseOption, flow_total, show_plan
 from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.runtime.time_scale import scaled
@@ -127,8 +127,7 @@ def confirm(
     When applying the changes, the caller must check that the topology was not edited during the prompt.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
-    declared = declared_part(plan)
-    declared_changes = () if declared is None else declared.changes
+    declared_changes = () if plan.declared is None else plan.declared.changes
     changes_hosts = bool(plan.changes or plan.flows)
     if yes or not (changes_hosts or declared_changes):
         return
@@ -178,8 +177,7 @@ def finish(
 
 def _print_operation(operation: OperationView, plan: PlanView | None) -> None:
     """Print an operation as JSON, with the interruptions of its plan if there are any."""
-    # The plan may be None, or the unvalidated reply of an older daemon that lacks this field.
-    interruptions = getattr(plan, "interruptions", ())
+    interruptions = () if plan is None else plan.interruptions
     if not interruptions:
         print_json(operation)
         return

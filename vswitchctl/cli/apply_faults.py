@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.diagnostics.health.root_causes import without_consequences
-from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.errors import VswitchctlError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -24,8 +24,6 @@ def print_faults(client: Client, topology: str, old_generation: int, new_generat
     try:
         with client.tolerating_missing_hosts() as missing_hosts:
             all_faults = client.faults(after_change=is_edit)
-    except NotFound:  # Print no warnings if the daemon is too old to report network faults.
-        return
     except VswitchctlError as error:
         print_lines([f"warning: the health of topology '{topology}' is unknown: {error.message}"], err=True)
         return

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def impact_lines(view: ImpactView) -> Iterator[str]:
-    at_least = "" if getattr(view, "complete", True) else "at least "  # Older daemons do not send this field.
+    at_least = "" if view.complete else "at least "
     yield (
         f"Impact: the change allows {at_least}{counted(view.gained, 'new path')} and blocks "
         f"{at_least}{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."

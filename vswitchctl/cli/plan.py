@@ -32,7 +32,7 @@ from vswitchctl.text.plurals import counted
 if TYPE_CHECKING:
     from rich.console import Console
 
-    from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
+    from vswitchctl.model.views.plan import ChangeView, FlowCount, PlanView
 
 EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
@@ -76,17 +76,12 @@ def plan(
     raise typer.Exit(0 if view.empty else EXIT_CHANGES)
 
 
-def declared_part(view: PlanView) -> DeclaredPlan | None:
-    """Return the plan's changes to topology objects, or None if the daemon is too old to report them."""
-    return getattr(view, "declared", None)
-
-
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
     """Print the planned changes on standard output, or on standard error if `err` is true.
 
     Warnings that were printed while loading the topology file (`document`) are not repeated.
     """
-    has_table = view.changes and (verbose or declared_part(view) is None)
+    has_table = view.changes and (verbose or view.declared is None)
     # `print_plan` uses Rich, which is slow to import, so call it only for a table or for colours.
     needs_rich = has_table or not is_plain(sys.stderr if err else sys.stdout)
     if needs_rich:
@@ -109,7 +104,7 @@ def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> P
     except VswitchctlError as error:
         warning_line(f"the interruptions that this change causes are unknown: {error.message}")
         return None
-    lines = interruption_lines(getattr(view, "interruptions", ()))
+    lines = interruption_lines(view.interruptions)
     texts = [_without_styles(line) for line in lines]
     if texts:
         print_lines(texts, err=err)
@@ -119,7 +114,7 @@ def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> P
 def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, document: object = None) -> None:
     """Print the planned changes, their effects and the totals. With `verbose`, also list device changes."""
     _print_styled(terminal, _declared_lines(view, verbose))
-    if verbose or declared_part(view) is None:
+    if verbose or view.declared is None:
         _print_devices(terminal, view.changes)
     _print_styled(terminal, _closing_lines(view, verbose, document))
 
@@ -155,18 +150,16 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
 
 
 def _declared_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
-    declared = declared_part(view)
-    if declared is not None:
-        yield from change_lines(declared.changes, verbose=verbose)
+    if view.declared is not None:
+        yield from change_lines(view.declared.changes, verbose=verbose)
 
 
 def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[Line]:
     """Yield the last lines of a plan: address changes, effects on traffic, warnings and totals."""
-    declared = declared_part(view)
-    impact = getattr(view, "impact", None)
-    impact_texts = impact_lines(impact) if impact is not None else ()
+    declared = view.declared
+    impact_texts = impact_lines(view.impact) if view.impact is not None else ()
     impact_details = [_unstyled_line(text) for text in impact_texts]
-    if declared is None:  # An older daemon reports only devices and flows.
+    if declared is None:  # A caller with a host's certificate gets only devices and flows.
         yield from _flow_and_address_lines(view)
         yield from _warning_lines(view, document)
         yield [(f"Plan: {_device_counts(view)}", "")]
@@ -182,9 +175,8 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # Use getattr(), because older daemons do not send the fields `interruptions` and `unmatched_vms`.
-    yield from interruption_lines(getattr(view, "interruptions", ()), verbose=verbose)
-    yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
+    yield from interruption_lines(view.interruptions, verbose=verbose)
+    yield from unmatched_lines(declared.unmatched_vms, verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
 

@@ -68,12 +68,6 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
             ]
 
 
-def change_text(change: DeclaredChange) -> str:
-    """Format one planned change as a line of plain text, without shortening long values."""
-    mark, _ = MARKS[change.action]
-    return f"{mark} {_title(change)}{_details(change, verbose=True)}"
-
-
 def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bool = False) -> Iterator[Line]:
     """Yield a heading and a line for each interruption of traffic."""
     if interruptions:
@@ -129,9 +123,9 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool) -> Iterator[Line]:
     """Yield the summary of a plan's impact on traffic, beginning with what is newly open to the outside."""
     heading = ("Impact on traffic:", "bold")
     changes = declared.traffic
-    not_compared = getattr(declared, "not_compared", ())  # Older daemons do not send this field.
+    not_compared = declared.not_compared
     if changes is None:  # The comparison did not finish, so show the changes that it found.
-        changes = getattr(declared, "partial_traffic", ())  # Older daemons do not send this field.
+        changes = declared.partial_traffic
         extent = "not computed beyond these lines" if changes else "not computed"
         remedy = "Run vswitchctl plan with --impact, or make a smaller change."
         yield [heading, (f" {extent}, because the comparison takes too much work. {remedy}", "")]
@@ -275,24 +269,22 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
 
 
 def pairs_text(change: ChangedPairs) -> str:
-    """Name the source, the destination and the path of a change. Older daemons omit some fields."""
-    source = _with_addresses(change.source, getattr(change, "source_addresses", ""))
-    to = _with_addresses(change.to, getattr(change, "to_addresses", ""))
+    """Name the source, the destination and the path of a change."""
+    source = _with_addresses(change.source, change.source_addresses)
+    to = _with_addresses(change.to, change.to_addresses)
     parts = [f"{source} → {to}"]
-    address = getattr(change, "nat_address", "")
-    if address:
-        parts.append(f"NAT address {address}")
-    if getattr(change, "through_host", False):
+    if change.nat_address:
+        parts.append(f"NAT address {change.nat_address}")
+    if change.through_host:
         parts.append("through the host's address")
-    port = getattr(change, "inside_port", 0)
-    if port:
-        parts.append(f"inside port {port}")
+    if change.inside_port:
+        parts.append(f"inside port {change.inside_port}")
     if change.pairs > 1:
         networks = f"source network: {change.networks[0]}, destination network: {change.networks[1]}"
         parts.append(f"{_format_omitted(change.pairs - 1, 'pair')} ({networks})")
-    if getattr(change, "later_vms", False):
+    if change.later_vms:
         parts.append("also for VMs that join later")
-    if not getattr(change, "certain", True):
+    if not change.certain:
         parts.append("not certain")
     return ", ".join(parts)
 

@@ -10,12 +10,9 @@ if TYPE_CHECKING:
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
     """Return a plan's warnings, except those that were printed while the file (`document`) was loaded."""
-    details = getattr(view, "warning_details", None)
-    if details is None:  # The daemon runs release 0.9.0 or older.
-        return list(dict.fromkeys(view.warnings))
     texts = []
     # Take the texts from `view.warnings`, because `apply` gets the details as plain JSON without methods.
-    for warning, text in zip(details, view.warnings, strict=True):
+    for warning, text in zip(view.warning_details, view.warnings, strict=True):
         if document is None or not warning.in_document:
             texts.append(text.removeprefix("topology: warning: "))
     return texts

@@ -24,8 +24,7 @@ def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficC
 
 def _limits(change: TrafficChange) -> list[str]:
     """Return the addresses to which each side of a loss is limited."""
-    # Older daemons do not send these fields.
-    sides = getattr(change, "source_addresses", ""), getattr(change, "to_addresses", "")
+    sides = change.source_addresses, change.to_addresses
     if change.gained:
         return []
     return [addresses for addresses in sides if addresses and not addresses.endswith("possibly any address")]
@@ -60,8 +59,7 @@ def _name_limit(changes: Sequence[TrafficChange]) -> str:
 
 
 def _name_traffic(change: TrafficChange) -> str:
-    port = getattr(change, "inside_port", 0)  # Older daemons do not send this field.
-    return f"{change.traffic} (inside port {port})" if port else change.traffic
+    return f"{change.traffic} (inside port {change.inside_port})" if change.inside_port else change.traffic
 
 
 def _is_all_traffic(kind: str) -> bool:

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 
 def print_undone(plan: PlanView, *, err: bool = False) -> None:
-    """Print the generations that a plan undoes. A daemon before 0.9.0 reports none."""
-    undone = getattr(plan, "undone", ())
+    """Print the generations that a plan undoes."""
+    undone = plan.undone
     if undone:
         lines = (
             f"This file would undo {counted(len(undone), 'change')} made since a file was last applied:",

@@ -88,13 +88,9 @@ def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
 
 def _read_health(client: Client) -> NicHealth:
     """Fetch the health report of each VM interface, keyed by (host, topology, interface)."""
-    from vswitchctl.errors import NotFound
     from vswitchctl.model.views.health import HealthView
 
-    try:
-        reports = client.list("/health", HealthView, kind="vm-interface")
-    except NotFound:  # Show no health data if the daemon is too old to have the /health route.
-        return {}
+    reports = client.list("/health", HealthView, kind="vm-interface")
     return {(report.host, report.topology, report.entity): report for report in reports}
 
 

@@ -16,7 +16,6 @@ from itertools import count
 from pathlib import Path
 
 from vswitchctl.cluster.quorum import has_lost_quorum
-from vswitchctl.drivers.processes.database_access import grant_roles
 from vswitchctl.drivers.processes.database_copy import (
     DATABASE,
     Rows,
@@ -105,7 +104,6 @@ class DatabaseMaintenance:
                 ),
                 "install the newer version of vswitchctl on this host too",
             )
-        grant_roles(self.remote)
         return old_version, new_version
 
     def read_backup(self, path: Path, schema: Schema) -> Rows:

@@ -21,7 +21,6 @@ from vswitchctl.cluster.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.drivers.port_probe import probe_port
-from vswitchctl.drivers.processes.database_access import grant_roles
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
@@ -86,7 +85,6 @@ class Cluster:
             saved_file = self._replace_file(
                 lambda draft, old: _create_cluster_file(draft, old, listen_address), "before-cluster"
             )
-            grant_roles(self._server.remote)
             self._server.open_gate()
             return saved_file
 

@@ -49,7 +49,6 @@ RULE_PLACES = Value[Places]("places", compare=True)
 PORT_NUMBERS = Value[PortNumbers]("port_numbers", compare=True)
 FAILED_TUNNELS = Value[FailedLinks]("failed", compare=True)
 FORMER_BRIDGES = Value[frozenset[tuple[str, str]]]("former_bridges", compare=True)
-HAS_OLDER_HOSTS = Value[bool]("has_older_hosts", compare=True)
 STORED_INPUTS: tuple[Value[Any], ...] = (
     TOPOLOGY,
     HOME_HOST,
@@ -61,7 +60,6 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
     PORT_NUMBERS,
     FAILED_TUNNELS,
     FORMER_BRIDGES,
-    HAS_OLDER_HOSTS,
 )
 
 # The compiler inputs below describe the current state of this host.

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from vswitchctl.compiler.cache import ITEMS, Items, step
 from vswitchctl.compiler.endpoints import Endpoint, network_endpoints
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
-from vswitchctl.compiler.inputs import HAS_OLDER_HOSTS
 from vswitchctl.compiler.layout_parts import link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.model.group import GroupTable
@@ -19,18 +18,15 @@ from vswitchctl.topology.graph.paths import LinkIndex
 _TargetsByPorts = Mapping[tuple[int, ...], list[RemoteMacs]]
 
 
-@step(ITEMS, routing_plan, link_index, network_endpoints, port_numbers, HAS_OLDER_HOSTS, compare=True)
+@step(ITEMS, routing_plan, link_index, network_endpoints, port_numbers, compare=True)
 def path_groups(
     items: Items,
     plan: ForwardingPlan,
     links: LinkIndex,
     endpoints: Mapping[str, Mapping[str, Endpoint]],
     numbers: PortNumbers,
-    has_older_hosts: bool,
 ) -> dict[str, tuple[PathGroup, ...]]:
     """Return the groups of each bridge that has any."""
-    if has_older_hosts:  # Their bridges accept a network only on the first of the equal paths.
-        return {}
     targets = defaultdict[str, _TargetsByPorts](lambda: defaultdict(list))
     for network, paths in plan.paths.items():
         if not paths.equal_hops:

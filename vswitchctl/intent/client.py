@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import socket
-import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -70,32 +68,6 @@ class IntentClient:
         if on_transaction is not None:
             self._connection.on_transaction = on_transaction
         self._replica = Replica(idl, self.host)
-        self._replica.takeovers.wake_after = self._read_again_after
-        self._timer: threading.Timer | None = None
-        self._wake_times: list[float] = []
-
-    def _read_again_after(self, seconds: float) -> None:
-        """Schedule a reload of the topologies. The caller must hold the connection's lock.
-
-        The reload is needed because taking over a VM from a failed host takes effect only after a delay.
-        """
-        self._wake_times.append(time.monotonic() + seconds)
-        if self._timer is None:
-            self._start_timer()
-
-    def _start_timer(self) -> None:
-        self._timer = threading.Timer(self._wake_times[0] - time.monotonic(), self._takeover_is_due)
-        self._timer.daemon = True
-        self._timer.start()
-
-    def _takeover_is_due(self) -> None:
-        with self._connection.lock:
-            self._connection.idl.unread = True
-            self._timer = None
-            self._wake_times = [due for due in self._wake_times if due > time.monotonic()]
-            if self._wake_times and self._connection.is_running:
-                self._start_timer()
-        self._connection.call(self._connection.on_change)
 
     @property
     def connected(self) -> bool:
@@ -183,9 +155,6 @@ class IntentClient:
     def close(self) -> None:
         """Disconnect from the database. Later calls raise Unreachable."""
         self._connection.close()
-        timer = self._timer
-        if timer is not None:
-            timer.cancel()
 
     @contextmanager
     def _reading(self, *, or_restored: bool = False) -> Iterator[None]:

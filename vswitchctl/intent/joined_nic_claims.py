@@ -5,21 +5,15 @@ database, or through a handover from the previous owner (see `joined_nic_notes.p
 
 If the owner dies, the cluster transfers the owner's locks (see `recovery_commands.py`).
 
-Each claim has a sequence number (`Member.since`). To take over a VM from a failed owner, a release before
-0.7.0 writes a lower number than the owner's. Such a takeover succeeds unless the owner objects within
-TAKEOVER_TIMEOUT. Since release 0.9.0, the owner objects in advance with a veto.
-
-Older releases of vswitchctl write no locks. If a VM has no lock, the claim with the lowest number wins.
+Each claim has a sequence number (`Member.since`). If a VM has no lock, the claim with the lowest number wins.
 """
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter
-from typing import NamedTuple
 
 from pydantic import ValidationError
 
@@ -40,10 +34,6 @@ from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim, node_nam
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.runtime.memo import function_cache
-from vswitchctl.runtime.time_scale import scaled
-
-TAKEOVER_TIMEOUT = scaled(10.0)
-"""The host that owns a VM has this many seconds to dispute another host's claim on the VM."""
 
 # Penalty points decide a conflict between two VM NICs. The NIC with fewer points wins.
 # A NIC gets points if it uses another VM's name, address or conntrack zone, or if the host that reports it
@@ -54,61 +44,6 @@ _NOT_THE_HOLDER = 1 << 11
 
 _ABOVE_ANY_SINCE = 1 << 64
 """One penalty point adds this to a sequence number, so it outweighs any number that a host can store."""
-
-
-class Takeover(NamedTuple):
-    """An attempt by `host` to take over a VM from its owner, `holder`, which seems to have failed.
-
-    The owner has a limited time to object. If the VM gets a different owner, the timer restarts.
-    """
-
-    topology: str
-    domain: str
-    holder: str
-    host: str
-    since: int
-
-
-class TakeoverClock:
-    """Tracks the waiting period before a host may take over a VM from a failed host.
-
-    The period starts when this daemon first sees the takeover attempt. The callback `wake_after` must
-    schedule a new check for the end of the period. Callers must hold the database connection's lock.
-    """
-
-    def __init__(self) -> None:
-        self.wake_after: Callable[[float], None] = lambda seconds: None
-        self._due: dict[Takeover, float] = {}
-        self._previous: dict[Takeover, float] | None = None
-
-    @property
-    def is_idle(self) -> bool:
-        """Return True if no timer is running for the takeover of a VM from a failed host."""
-        return not self._due and not self._previous
-
-    def begin_round(self) -> None:
-        """Discard the timers of VM takeovers that are no longer pending.
-
-        A timer is kept only if `due_at` has queried it since the previous call of this method.
-        """
-        self._previous = self._due
-        self._due = {}
-
-    def due_at(self, takeover: Takeover) -> float:
-        """Return the monotonic time at which a host's attempt to take over a VM becomes valid.
-
-        Attempts that the daemon finds at startup are valid immediately. Otherwise, restarting the daemon
-        would interrupt a VM that has already been taken over.
-        """
-        if takeover not in self._due:
-            if self._previous is None:  # The daemon has just started.
-                self._due[takeover] = 0.0
-            elif takeover in self._previous:
-                self._due[takeover] = self._previous[takeover]
-            else:
-                self._due[takeover] = time.monotonic() + TAKEOVER_TIMEOUT
-                self.wake_after(TAKEOVER_TIMEOUT)
-        return self._due[takeover]
 
 
 class Claims:
@@ -126,13 +61,11 @@ class Claims:
         rows: Sequence[JoinedNic],
         notes: Notes,
         hosts: Collection[str],
-        clock: TakeoverClock,
         moves: Collection[Move] = (),
         local_nics: Mapping[tuple[str, str], JoinedNic] | None = None,
     ) -> None:
         self._notes = notes
         self._hosts = hosts
-        self._clock = clock
         self._moves = moves
         self._penalties = dict[JoinedNic, int]()
         self._ignored = set[JoinedNic]()
@@ -207,25 +140,15 @@ class Claims:
         holder = owners[-1]
         if veto_note(holder, topology) in self._notes.all:
             return holder
-        return self._holder_after_takeovers(topology, domain, holder, since_by_host)
-
-    def _holder_after_takeovers(
-        self, topology: str, domain: str, holder: str, since_by_host: Mapping[str, int]
-    ) -> str:
-        """Return the host that owns a VM after all takeovers that are due and not disputed."""
-        due_times = {
-            host: self._clock.due_at(Takeover(topology, domain, holder, host, since))
+        # Every running host writes a veto, so the holder has been dead since before release 0.9.0. A release
+        # before 0.7.0 may have taken its VM over by storing a lower number, and that VM must stay connected.
+        new_holders = [
+            host
             for host, since in since_by_host.items()
             if since < since_by_host[holder]
-        }
-        # Each takeover has a lower number than the one before it, so replay them from the highest number.
-        for host in sorted(due_times, key=lambda host: (-since_by_host[host], due_times[host], host)):
-            since = since_by_host[host]
-            disputed = dispute_note(holder, topology, domain, host, since) in self._notes.all
-            # Compare the numbers again, because an earlier takeover may have changed the holder.
-            if since < since_by_host[holder] and not disputed and due_times[host] <= time.monotonic():
-                holder = host
-        return holder
+            and dispute_note(holder, topology, domain, host, since) not in self._notes.all
+        ]
+        return min(new_holders, key=lambda host: (since_by_host[host], host), default=holder)
 
     def _takes_part(self, host: str) -> bool:
         return not self._hosts or host in self._hosts

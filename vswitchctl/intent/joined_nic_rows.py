@@ -9,7 +9,6 @@ The table also holds notes, such as locks and records of which host owns a VM (s
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
@@ -18,7 +17,7 @@ from typing import Any
 from vswitchctl.errors import ApplyError
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.joined_nic_allocation import JoinedNicRowBuilder, Key
-from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
+from vswitchctl.intent.joined_nic_claims import Claims
 from vswitchctl.intent.joined_nic_locks import OwnNotes
 from vswitchctl.intent.joined_nic_notes import (
     LOCK,
@@ -161,8 +160,6 @@ class JoinedNicsCommand(IntentCommand):
                     intent[name],
                     reported.get(name, ()),
                     notes.get(name, NO_NOTES),
-                    self._replica.takeovers,
-                    self._cache_breaker(),
                     self._host,
                     self.has_quota,
                     frozenset(nics),
@@ -189,20 +186,10 @@ class JoinedNicsCommand(IntentCommand):
                     stored,
                     frozenset(rows),
                     notes.get(name, NO_NOTES),
-                    self._replica.takeovers,
-                    self._cache_breaker(),
                     self._host,
                     running,
                 )
         return desired_notes
-
-    def _cache_breaker(self) -> float | None:
-        """Return a value that differs in each call while a takeover is pending, and None otherwise.
-
-        The cached functions below take the value as an unused argument, so that their results are not reused
-        while a takeover can become due.
-        """
-        return None if self._replica.takeovers.is_idle else time.monotonic()
 
 
 @derived(versions=1, variants=2)
@@ -211,11 +198,9 @@ def _judge_claims(
     hosts: frozenset[str],
     rows: frozenset[JoinedNic],
     notes: Notes,
-    clock: TakeoverClock,
-    _cache_breaker: float | None,
 ) -> Claims:
     """Judge the recorded or the desired rows of a topology. Both are the same once they are written."""
-    return Claims(sorted(rows), notes, hosts, clock)
+    return Claims(sorted(rows), notes, hosts)
 
 
 @derived(*ALL_SECTIONS, stored=("document", "home", "meters"), versions=1, variants=1)
@@ -223,8 +208,6 @@ def _allocate_rows(
     stored: Stored,
     reported: Sequence[JoinedNic],
     notes: Notes,
-    clock: TakeoverClock,
-    cache_breaker: float | None,
     host: str,
     has_quota: bool,
     nics: frozenset[JoiningNic],
@@ -232,7 +215,7 @@ def _allocate_rows(
     used_zones: frozenset[int],
 ) -> tuple[Mapping[Key, JoinedNic], frozenset[int]]:
     """Return a host's rows in one topology, and the conntrack zones that are in use afterwards."""
-    claims = _judge_claims(stored.topology, stored.hosts, frozenset(reported), notes, clock, cache_breaker)
+    claims = _judge_claims(stored.topology, stored.hosts, frozenset(reported), notes)
     zones = set(used_zones)
     builder = JoinedNicRowBuilder(host, stored, claims.rows, sorted(known), nics, zones)
     builder.avoid([lock for lock in notes.locks.values() if lock.host != host])
@@ -247,14 +230,12 @@ def _derive_notes(
     stored: Stored,
     rows: frozenset[JoinedNic],
     notes: Notes,
-    clock: TakeoverClock,
-    cache_breaker: float | None,
     host: str,
     running: frozenset[str],
 ) -> set[Note]:
     """Return a host's ownership records in one topology, given the rows of all hosts."""
     places = {node.domain: node.host or "" for node in stored.topology.nodes.values() if type(node) is Vm}
-    claims = _judge_claims(stored.topology, stored.hosts, rows, notes, clock, cache_breaker)
+    claims = _judge_claims(stored.topology, stored.hosts, rows, notes)
     return OwnNotes(host, stored.topology.name, notes, claims, places, running).desired()
 
 

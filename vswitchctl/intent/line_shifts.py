@@ -21,9 +21,6 @@ from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION, Value
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.identifiers import split_source
 
-FIRST_RELEASE: Final = (0, 6, 0)
-"""A daemon that is older than this release ignores line shifts, and would show outdated lines."""
-
 MIN_RANGE_SIZE: Final = 16
 """The minimum number of objects in a line shift. For fewer objects, the database rows are rewritten."""
 

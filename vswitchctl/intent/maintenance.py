@@ -1,7 +1,7 @@
 """Store which hosts are in maintenance.
 
 Each such host has a row in table Cluster_Record. Only members of the cluster can write that table, and
-restoring a backup leaves it unchanged. Release 0.9.0 ignores these rows.
+restoring a backup leaves it unchanged.
 """
 
 from __future__ import annotations

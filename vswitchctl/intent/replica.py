@@ -21,7 +21,7 @@ from vswitchctl.intent.allocation import separate_joined_zones
 from vswitchctl.intent.basis_reader import BasisReader
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.history_rows import StoredHistory, read_history
-from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock, nic_identities
+from vswitchctl.intent.joined_nic_claims import Claims, nic_identities
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import (
     LocalHandovers,
@@ -35,7 +35,6 @@ from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
 from vswitchctl.intent.runtime_state import RuntimeState
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
-from vswitchctl.model.document.releases import predates_equal_paths
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
@@ -83,9 +82,7 @@ class Replica:
     def __init__(self, idl: IntentIdl, host: str = "") -> None:
         self._idl = idl
         self._host = host
-        self.takeovers = TakeoverClock()
         self._claims_outdated = True
-        self._claims_were_read = False
         self._claim_inputs: tuple[object, ...] = ()
         """The inputs of the last `_decide_claims`, which skips its work while they stay equal."""
         self._contested_vms = frozenset[str]()
@@ -145,14 +142,12 @@ class Replica:
             topologies = {name: joined for name, _, joined in joined_topologies}
             failed_tunnels = self._same_failed_tunnels(read_failed_tunnels(self._idl.tables, topologies))
             maintenance = read_maintenance(self._idl.tables) | self._shutting_down
-            has_older_hosts = any(predates_equal_paths(row.version) for row in self.hosts())
             decoded = {
                 name: entry.current(
                     joined,
                     handovers.get(name, ()),
                     failed_tunnels.get(name, NONE_FAILED),
                     maintenance,
-                    has_older_hosts,
                 )
                 for name, entry, joined in joined_topologies
             }
@@ -197,12 +192,10 @@ class Replica:
         tables = self._idl.tables
         handovers = moves(tables, self.handed)
         hosts = {entry.part.columns["name"]: self._decoded(entry).hosts for entry in entries}
-        if self._claims_were_read:
-            self.takeovers.begin_round()
         # Compare the row count too, because no deletions are reported when the database is replaced.
         inputs = self._idl.member_changes, len(tables[MEMBER].rows), hosts
         is_unchanged = (inputs, _moves_of(self._contested_vms, handovers)) == self._claim_inputs
-        if is_unchanged and self.takeovers.is_idle:
+        if is_unchanged:
             self._claims_outdated = False
             return
         rows = read_joined_nics(tables)
@@ -216,7 +209,6 @@ class Replica:
                 rows[name],
                 notes.get(name, NO_NOTES),
                 hosts[name],
-                self.takeovers,
                 handovers.get(name, ()),
                 local,
             )
@@ -230,7 +222,6 @@ class Replica:
         reservations = {name: topology_notes.reservations for name, topology_notes in notes.items()}
         self._reservations = _reuse_unchanged(self._reservations, reservations)
         self._claims_outdated = False
-        self._claims_were_read = True
         self._contested_vms = _find_contested_vms(claims.values())
         self._claim_inputs = inputs, _moves_of(self._contested_vms, handovers)
 

@@ -328,17 +328,15 @@ class ReportStore(IntentClient):
                 reports[columns["host"]] = Report(columns["generation"], columns["status"], columns["reason"])
         return reports
 
-    def register(self, *, has_flows: bool = True) -> None:
+    def register(self) -> None:
         """Register this host and its address, unless the registration is already up to date.
 
-        An upgraded host keeps its old registration until it `has_flows` of the new release, because the other
-        hosts may then send it traffic over new paths. Raises Unreachable and ApplyError.
+        Raises Unreachable and ApplyError.
         """
         command = RegisterCommand(self._replica, self.host, self._address)
         with self._reading():
             done = command.done
-            must_wait = command.enables_equal_paths and not has_flows
-        if not done and not must_wait:
+        if not done:
             self._connection.execute(command)
 
     def hosts(self) -> Mapping[str, StoredHost]:

@@ -35,14 +35,11 @@ class Reporter:
     def __init__(self, store: IntentDatabase) -> None:
         self._store = store
         self._lock = threading.Lock()
-        self._pending: dict[str, Callable[[], None]] = {
-            REGISTRATION: partial(store.register, has_flows=False)
-        }
+        self._pending: dict[str, Callable[[], None]] = {REGISTRATION: store.register}
         """The function that writes each queued report, by the report's subject."""
         self._written: dict[str, Callable[[], None]] = {}
         """The last attempted write of each subject, which is repeated if the database loses a report."""
         self._failed_tunnels: frozenset[tuple[str, str, str]] | None = None
-        self._has_reported_pass = False
         self._last_error = ""
         self._retry_time = 0.0
         self._worker = Worker("intent-reports", self._write_next)
@@ -64,9 +61,6 @@ class Reporter:
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
         """Queue a report of the topologies that this host removed. See `IntentDatabase.report_removed`."""
         self._enqueue("removed topologies", partial(self._store.report_removed, there, failed))
-        if not self._has_reported_pass:  # Every reconcile pass ends with this report.
-            self._has_reported_pass = True
-            self._enqueue(REGISTRATION, self._store.register)
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
         """Queue a report of this host's failed tunnels. See `IntentDatabase.report_tunnels`."""

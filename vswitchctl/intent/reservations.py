@@ -15,12 +15,11 @@ from uuid import UUID
 
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.assignments import delete_rows
-from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
+from vswitchctl.intent.joined_nic_claims import Claims
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, RESERVATION, read_notes, reservation_note
 from vswitchctl.intent.own_rows import read_joined_nics
 from vswitchctl.intent.row_diff import Operation
-from vswitchctl.intent.tables import HOST, MEMBER
-from vswitchctl.model.document.releases import parse_version
+from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
@@ -36,9 +35,6 @@ MAX_PER_NIC: Final = 4
 
 MAX_PER_TENANT: Final = 10_000
 """A tenant keeps at most this many reservations in one topology, and loses the oldest first."""
-
-FIRST_RESTORING_RELEASE: Final = (0, 10, 0)
-"""The hosts of earlier releases let a NIC keep its present address instead of a reserved one."""
 
 
 def reserve(topology: str, new: Iterable[Reservation], existing: Sequence[Reservation]) -> list[Operation]:
@@ -95,7 +91,7 @@ def reserve_displaced(tables: Any, before: Stored, after: Stored | None, generat
     """
     name = before.topology.name
     notes = read_notes(tables).get(name, NO_NOTES)
-    nics = Claims(read_joined_nics(tables).get(name, ()), notes, before.hosts, TakeoverClock()).rows
+    nics = Claims(read_joined_nics(tables).get(name, ()), notes, before.hosts).rows
     displaced = (
         *_displaced_nics(nics, before, after),
         *_displaced_endpoints(before.topology, after.topology if after else None),
@@ -189,7 +185,7 @@ def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
             candidates.append(reservation)
     if not candidates:
         return
-    use = _AddressUse(tables, stored)
+    use = _AddressUse(stored)
     for reservation in candidates:
         if any(map(use.settles, usable_reservations([reservation], stored.declared))):
             # A concurrent change may have renewed the reservation, which gives it another generation.
@@ -200,7 +196,7 @@ def delete_used(tables: Any, stored: Stored) -> Iterator[Operation]:
 class _AddressUse:
     """The addresses that the interfaces of a topology have now."""
 
-    def __init__(self, tables: Any, stored: Stored) -> None:
+    def __init__(self, stored: Stored) -> None:
         self._present = defaultdict[tuple[str, str], list[str]](list)
         """The addresses of each NIC, by network and MAC address."""
         self._automatic = set[tuple[str, str]]()
@@ -215,9 +211,6 @@ class _AddressUse:
         for reservation in usable_reservations(stored.reservations, stored.declared):
             if reservation.generation:
                 self._displaced[reservation.network, reservation.mac].append(reservation)
-        hosts = tables[HOST].rows.values()
-        older = {row.name for row in hosts if parse_version(row.version) < FIRST_RESTORING_RELEASE}
-        self._on_older_hosts = {nic.mac for nic in stored.joined_nics if nic.host in older}
 
     def settles(self, reservation: Reservation) -> bool:
         """Check whether a NIC has an address in each reserved subnet, and must not be renumbered later."""
@@ -226,8 +219,7 @@ class _AddressUse:
         subnets = _subnets(present)
         if not all(_is_inside(address, subnets) for address in reservation.addresses):
             return False
-        # The upgrade of an older host must not renumber its VMs.
-        if not reservation.generation or reservation.mac in self._on_older_hosts:
+        if not reservation.generation:
             return True
         # A NIC prefers its oldest reservation, so it does not move in a subnet if it has regained that.
         regained_subnets = set[Span]()

@@ -16,7 +16,7 @@ from vswitchctl.drivers.processes.database_copy import (
     read_schema,
     transact,
 )
-from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
+from vswitchctl.intent.joined_nic_claims import Claims
 from vswitchctl.intent.joined_nic_notes import NO_NOTES, Note, decode_note, group_notes, reservation_note
 from vswitchctl.intent.own_rows import decode_joined_nic, group_joined_nics
 from vswitchctl.intent.reservations import reserve
@@ -75,7 +75,7 @@ class Nics:
         tenants = _tenants_of_networks(rows)
         joined = []
         for name in sorted(members.keys() & hosts.keys()):
-            claims = Claims(members[name], notes.get(name, NO_NOTES), hosts[name], TakeoverClock())
+            claims = Claims(members[name], notes.get(name, NO_NOTES), hosts[name])
             for nic in claims.rows:
                 if nic.ip:
                     addresses = tuple(nic.ip.split())

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.drivers.processes.database_access import grant_roles
 from vswitchctl.drivers.processes.database_copy import (
     DATABASE,
     Rows,
@@ -109,7 +108,6 @@ class Restore:
             except UserError:
                 if attempt == MAX_ATTEMPTS:
                     raise
-        grant_roles(self._remote)
         return previous, plan.result
 
     def _plan(self) -> _Plan:

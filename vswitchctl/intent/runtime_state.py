@@ -17,7 +17,6 @@ class _Version(NamedTuple):
     moves: tuple[Move, ...]
     failed: FailedLinks
     maintenance: frozenset[str]
-    has_older_hosts: bool
     result: Stored
 
 
@@ -39,20 +38,19 @@ class RuntimeState:
         moves: tuple[Move, ...],
         failed: FailedLinks,
         maintenance: frozenset[str] = frozenset(),
-        has_older_hosts: bool = False,
     ) -> Stored:
         """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
         maintenance &= stored.hosts
-        self._current = self._find_or_build_version(stored, moves, failed, maintenance, has_older_hosts)
+        self._current = self._find_or_build_version(stored, moves, failed, maintenance)
         return self._current.result
 
     def predict(self, expected: Iterable[Move]) -> list[Stored]:
         """For each expected migration, return the topology as it would be after only that migration."""
         if self._current is None:
             return []
-        stored, moves, failed, maintenance, has_older_hosts, _ = self._current
+        stored, moves, failed, maintenance, _ = self._current
         self._predicted = [
-            self._find_or_build_version(stored, _with_move(moves, move), failed, maintenance, has_older_hosts)
+            self._find_or_build_version(stored, _with_move(moves, move), failed, maintenance)
             for move in expected
         ]
         return [version.result for version in self._predicted]
@@ -63,20 +61,19 @@ class RuntimeState:
         moves: tuple[Move, ...],
         failed: FailedLinks,
         maintenance: frozenset[str],
-        has_older_hosts: bool,
     ) -> _Version:
-        state = (moves, failed, maintenance, has_older_hosts)
+        state = (moves, failed, maintenance)
         for version in (self._current, *self._predicted):
             if (
                 version
                 and version.declared is stored
-                and (version.moves, version.failed, version.maintenance, version.has_older_hosts) == state
+                and (version.moves, version.failed, version.maintenance) == state
             ):
                 return version
         result = self._relocate(stored, moves)
-        if failed or maintenance or has_older_hosts:
-            result = replace(result, failed=failed, maintenance=maintenance, has_older_hosts=has_older_hosts)
-        return _Version(stored, moves, failed, maintenance, has_older_hosts, result)
+        if failed or maintenance:
+            result = replace(result, failed=failed, maintenance=maintenance)
+        return _Version(stored, moves, failed, maintenance, result)
 
 
 def _with_move(moves: Iterable[Move], new: Move) -> tuple[Move, ...]:

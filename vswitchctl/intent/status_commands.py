@@ -18,7 +18,6 @@ from vswitchctl.intent.reservations import reserve_nics
 from vswitchctl.intent.row_diff import Operation, set_columns
 from vswitchctl.intent.tables import APPLIED, CLUSTER_RECORD, HOST, HOST_REPORT_TABLES, MAINTENANCE, Value
 from vswitchctl.intent.write_log import Outcome, UserWrite
-from vswitchctl.model.document.releases import predates_equal_paths
 from vswitchctl.model.state.joined_nics import effective
 from vswitchctl.model.views.common import Status
 from vswitchctl.topology.similar_names import suggest_name
@@ -102,12 +101,6 @@ class RegisterCommand(IntentCommand):
     def done(self) -> bool:
         """Return whether the registration is up to date. The caller must hold the connection's lock."""
         return any(_row_matches(row, self._columns) for row in self._replica.hosts())
-
-    @property
-    def enables_equal_paths(self) -> bool:
-        """Return whether this host is registered with a release that lacks them. This needs the lock too."""
-        versions = (row.version for row in self._replica.hosts() if row.name == self._columns["name"])
-        return any(map(predates_equal_paths, versions))
 
     def run_idl(self, txn: Any) -> None:
         for row in self._replica.hosts():

@@ -26,7 +26,7 @@ class EncryptedText(NamedTuple):
     `token` is the encrypted text, and `digest` identifies its content.
 
     If only `digest` is set, a size limit prevents keeping the text. If only `token` is set, the text belongs
-    to an earlier generation, and lacks the later changes. A daemon before 0.9.0 ignores such a text.
+    to an earlier generation, and lacks the later changes.
     """
 
     digest: str = ""

@@ -44,7 +44,6 @@ from vswitchctl.intent.history_rows import (
 )
 from vswitchctl.intent.joined_nic_rows import guard_unchanged_joined_nics
 from vswitchctl.intent.line_shifts import (
-    FIRST_RELEASE,
     LineShifts,
     find_shifts,
     shift_columns,
@@ -61,7 +60,6 @@ from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.text_rows import EncryptedText, text_operations
 from vswitchctl.intent.token_commands import EndedTokens, find_ended_tokens
 from vswitchctl.intent.write_log import Outcome, UserWrite
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.topology.addresses.automatic import changed_addresses
@@ -161,7 +159,7 @@ class WriteCommand(UserWrite):
             transaction += ended_tokens.operations()
             transaction += self._history_operations(prepared.change, before, after, past, ended_tokens)
         elif old_rows is not None:
-            # Detect a concurrent write by the revision, because a daemon before 0.9.0 logs no writes.
+            # No row changes, but the transaction must still fail after a concurrent write.
             transaction.append(revision_guard(old_rows))
         if before is not None and is_new_generation:
             transaction += self._follow_up_operations(tables, prepared, before, after)
@@ -250,21 +248,13 @@ class WriteCommand(UserWrite):
             return _ShiftedChange("", change, after)
         old_shifts = valid_shifts_text(old_rows.columns)
         old_sources = row_sources(old_rows)
-        if self.is_document and self._has_host_without_line_shifts():
-            # An older daemon ignores line shifts, so every row must contain its real line.
-            shifts = LineShifts()
-            sources = after.sources
-        elif self.is_document and change.sources:
-            shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(old_sources))
-        else:
+        if not self.is_document or not change.sources:
             return _keep_shifts(change, after, old_shifts, old_sources)
+        shifts, sources = find_shifts(flat_sources(after.sources), flat_sources(old_sources))
         if not old_shifts and not shifts.ranges:
             return _ShiftedChange("", change, after)
         change_for_rows = replace(change, sources=source_changes(sources, old_sources))
         return _ShiftedChange(shifts.encode(), change_for_rows, replace(after, sources=sources))
-
-    def _has_host_without_line_shifts(self) -> bool:
-        return any(parse_version(host.version) < FIRST_RELEASE for host in self._replica.hosts())
 
     def _can_edit(self, change: ChangeSet, old_rows: Part, before: Stored, after: Stored) -> bool:
         """Return whether a change can be stored without rebuilding all database rows of the topology.

@@ -9,7 +9,7 @@ from typing import Final
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
-from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
+from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.lan.handover import is_back_in_service, remaining_gateways, wait_for_handover
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.maintenance.database_member import DatabaseMember
@@ -74,13 +74,6 @@ class Maintenance(Worker):
         except Unreachable as error:
             reason = f"{error.message}. If the host still runs, it may have VMs and gateways"
             remedy = f"Start its daemon, or check its VMs and gateways on host {host} itself."
-        except NotFound:
-            if host not in self._peers.registered():
-                raise
-            reason = (
-                f"host {host} runs a release before 0.10.0, which ignores the mode and hands nothing over"
-            )
-            remedy = f"Upgrade vswitchctl on host {host} first."
         unchecked = Dependency(kind="unchecked", reason=reason, remedy=remedy)
         return MaintenanceView(
             name=host, maintenance=host in self.hosts(), safe=False, dependencies=(unchecked,)

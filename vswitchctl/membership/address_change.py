@@ -16,7 +16,6 @@ from typing import Final
 from vswitchctl.api.http.tls import PEER_PORT
 from vswitchctl.cluster.known_members import Hints
 from vswitchctl.cluster.members import QUORUM_TIMEOUT, Cluster
-from vswitchctl.cluster.ports import is_absent
 from vswitchctl.cluster.raft_addresses import read_addresses, replace_addresses
 from vswitchctl.cluster.records import ClusterRecord, Contact, Location
 from vswitchctl.drivers.processes.database_file import run_tool
@@ -31,13 +30,10 @@ from vswitchctl.membership.database_role import DatabaseRole, configured_locatio
 from vswitchctl.membership.messages import Grant
 from vswitchctl.membership.setup import check_own_address, save_settings
 from vswitchctl.membership.store import RosterStore
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.settings import Settings
 
 RETRY_INTERVAL: Final = 0.5
 
-FIRST_RELEASE: Final = (0, 9, 0)
-"""Older releases neither have the command nor accept the announcement of an address."""
 
 SERVER_ID_DIGITS: Final = 4
 """`cluster/status` of ovsdb-server shows this many digits of a server's ID."""
@@ -148,7 +144,8 @@ class AddressChange:
             )
         # A server without a quorum may not reply to queries. The daemon checks the address again later.
         with suppress(Unreachable):
-            self._check_other_hosts(has_majority)
+            roster = RosterStore(self.settings).read()
+            decisions.check_addresses_are_free(roster, self._host, self._location)
         stop_daemon()
         if not has_majority:
             self._rewrite_log(raft_address)
@@ -157,24 +154,6 @@ class AddressChange:
         self._save_hints()
         save_settings(self.settings)
         return has_majority or len(members) == 1
-
-    def _check_other_hosts(self, has_majority: bool) -> None:
-        """Refuse an address that is taken, and a move that would disconnect hosts which still work."""
-        store = RosterStore(self.settings)
-        roster = store.read()
-        decisions.check_addresses_are_free(roster, self._host, self._location)
-        if has_majority or any(is_absent(str(ip)) for ip in self._role.location().ips):
-            return
-        outdated = sorted(
-            name
-            for name, version in store.daemon_versions().items()
-            if name in roster.contacts and name != self._host and parse_version(version) < FIRST_RELEASE
-        )
-        if outdated:
-            raise Conflict(
-                f"these hosts could not follow this member to a new address: {', '.join(outdated)}",
-                "upgrade these hosts first",
-            )
 
     def _ask_members(
         self, location: Location | None, failures: dict[str, str]

@@ -47,7 +47,7 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
             reply = _exchange(service, _context(trusted_ca=None), ca_request, source_ip)
             ca = pem.normalize(reply.ca)
             if pem.fingerprint(ca) == token.fingerprint:
-                if reply.time is not None:  # A member before release 0.9.0 does not report its time.
+                if reply.time is not None:
                     check_clock(service[0], reply.time)
                 return _grant_of(_exchange(service, _context(ca), request, source_ip))
             has_other_ca = True

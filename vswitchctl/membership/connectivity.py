@@ -14,7 +14,7 @@ from vswitchctl.cluster.members import CONNECT_TIMEOUT
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.cluster.ports import find_closed_ports, member_sockets
 from vswitchctl.cluster.records import Roster
-from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.errors import VswitchctlError
 from vswitchctl.membership.announcer import peer_addresses
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.membership import ConnectivityView
@@ -31,7 +31,7 @@ ClosedPorts = Mapping[str, tuple[int, ...]]
 class Survey:
     """The connections of a cluster, as the host `local` has collected them at the time `time`.
 
-    `probed` is the result of the local probes. A daemon before release 0.9.0 has no report and no failure.
+    `probed` is the result of the local probes.
     """
 
     roster: Roster
@@ -88,8 +88,6 @@ def survey(settings: Settings, roster: Roster) -> Survey:
         for name, reply in replies.items():
             try:
                 reports[name] = ConnectivityView.model_validate_json(b"".join(reply.result().lines()))
-            except NotFound:  # A daemon before release 0.9.0 does not know this request.
-                continue
             except VswitchctlError as error:
                 failures[name] = error.message
             except ValidationError:

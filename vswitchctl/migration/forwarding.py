@@ -12,10 +12,10 @@ import httpx
 
 from vswitchctl.cluster.api_errors import error_from_response
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.errors import Conflict, Forbidden, Unreachable
+from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
-from vswitchctl.migration.result import Progress, with_warnings
+from vswitchctl.migration.result import Progress
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
@@ -24,7 +24,6 @@ from vswitchctl.model.views.vms import (
     MigrationRequest,
     MigrationWay,
 )
-from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.runtime.time_scale import scaled
 
 PROGRESS_TIMEOUT: Final = scaled(300.0)
@@ -93,17 +92,9 @@ class RemoteMigrations:
             response.read()
 
     def _follow(self, path: str, request: MigrationWay, view: type[Progress]) -> Generator[Progress]:
-        source = self._peers.registered().get(self._source_host)
-        if source:
-            request.check_release(self._source_host, source.version)
-        warnings = [
-            f"the destination was not checked, because host {host} runs a release before 0.10.0"
-            for host in hosts_before((0, 10, 0), [self._source_host], self._peers.registered())
-        ]
         with self._send("POST", path, request.model_dump_json(exclude_defaults=True).encode()) as response:
-            yield from with_warnings(
-                (view.model_validate_json(line) for line in response.iter_lines()), warnings
-            )
+            for line in response.iter_lines():
+                yield view.model_validate_json(line)
 
     @contextmanager
     def _send(self, method: str, path: str, content: bytes = b"") -> Iterator[httpx.Response]:
@@ -123,11 +114,6 @@ class RemoteMigrations:
 
     def _open(self, method: str, path: str, content: bytes) -> httpx.Response:
         source = self._source_host
-        if hosts_before((0, 7, 0), [source], self._peers.registered()):
-            raise Conflict(
-                f"cannot control the migrations of host '{source}', because it runs a release before 0.7.0",
-                f"run the command on host '{source}', or upgrade that host",
-            )
         try:
             with self._store.grant(GrantedRequest(self._peers.host, source, method, unquote(path))) as secret:
                 headers = {GRANT_HEADER: secret, "content-type": "application/json"}

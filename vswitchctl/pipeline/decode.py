@@ -69,20 +69,6 @@ def describe(flow: Flow) -> DecodedFlow:
     )
 
 
-def ofctl_text(flow: Flow) -> str:
-    """Format a flow as an input line for `ovs-ofctl add-flows`."""
-    decoded = describe(flow)
-    match = f",{decoded.match_text}" if decoded.match_text else ""
-    timeouts = ""
-    if decoded.idle_timeout:
-        timeouts += f",idle_timeout={decoded.idle_timeout}"
-    if decoded.hard_timeout:
-        timeouts += f",hard_timeout={decoded.hard_timeout}"
-    table = flow.key[0] if flow.key else 0
-    head = f"cookie={decoded.cookie:#x},table={table},priority={decoded.priority}"
-    return f"{head}{timeouts}{match},actions={decoded.actions_text}"
-
-
 def _decode_match(data: bytes) -> Iterator[str]:
     while data:
         header = int.from_bytes(data[:_OXM_HEADER_BYTES], "big")

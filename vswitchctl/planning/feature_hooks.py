@@ -14,7 +14,6 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.feature import Hooks
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.host_network import HostNetwork
-from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
@@ -23,8 +22,6 @@ from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_setting import Attempt
-
-ReadHosts = Callable[[], Mapping[str, StoredHost]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,9 +94,6 @@ class PlanHooks(Hooks):
     """
 
     module: ClassVar[str] = "plan"
-
-    refuse_in_cluster: Callable[[Topology, Stored | None, ReadHosts], None] = lambda *_: None
-    """Raise Conflict if the hosts cannot change from the stored topology to the new topology."""
 
     refuse_on_host: Callable[[HostCheck], None] = lambda _: None
     """This hook raises Conflict if this host cannot implement the topology.

@@ -15,7 +15,6 @@ from itertools import chain
 
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity_errors, limit_errors
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.intent.prepared import Basis, Prepared
 from vswitchctl.model.entity_id import Section
@@ -24,7 +23,6 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import VALIDATION, WarningView
 from vswitchctl.planning.assertions import assertion_issues
 from vswitchctl.planning.change_findings import as_warning, locate
-from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.planning.numbering import allocate_numbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, Merged
@@ -70,7 +68,7 @@ def prepare(request: ChangeRequest, basis: Basis) -> Prepared:
     if request.is_checked:
         stored_errors = _validate(request, merged, change, stored)
         assertion_warnings = _check_assertions(request, merged, stored, is_valid=not stored_errors)
-        _refuse_older_hosts(topology, change, home, basis)
+        refuse_new_keys(topology, basis.hosts, change)
     numbers = allocate_numbers(topology, home, basis)
     after = Stored(
         topology,
@@ -214,12 +212,3 @@ def _refuse(errors: Iterable[Finding]) -> None:
     findings = sort_findings(errors)
     if findings:
         raise InvalidTopology(findings)
-
-
-def _refuse_older_hosts(topology: Topology, change: ChangeSet, home: str, basis: Basis) -> None:
-    """Raise Conflict if the release of a host cannot implement the change."""
-    stored = basis.stored if basis.stored.generation else None
-    if not shares_layout(topology, basis.stored.topology):
-        for hooks in load_hooks(PlanHooks).values():
-            hooks.refuse_in_cluster(topology, stored, lambda: basis.hosts)
-    refuse_new_keys(topology, home, lambda: basis.hosts, basis.stored.topology, change)

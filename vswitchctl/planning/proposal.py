@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import Any, Final
+from typing import Any
 
 from pydantic import BaseModel, ConfigDict
 
@@ -20,9 +20,6 @@ from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers
 from vswitchctl.topology.queries.current_hosts import apply_migrations
 from vswitchctl.topology.queries.renamed_bridges import follow_renamed_bridge
-
-FIRST_RELEASE: Final = (0, 6, 0)
-"""Daemons older than this release need the complete topology to plan a change, not just the difference."""
 
 NumberChanges = dict[str, int | None]
 """Maps a name to its new VLAN tag, conntrack zone, meter ID or VNI. None means that the ID was released."""
@@ -53,7 +50,7 @@ def with_joined_nics_and_moves(candidate: Stored, known: Stored | None) -> Store
     if known.disconnected:  # A change cannot add a dangling reference, but it may leave one.
         candidate = DanglingReferences()(candidate)
     moves = [follow_renamed_bridge(move, known.topology, candidate.topology) for move in known.moves]
-    candidate = replace(candidate, failed=known.failed, has_older_hosts=known.has_older_hosts)
+    candidate = replace(candidate, failed=known.failed)
     return apply_migrations(with_joined_nics(candidate, known.joined_nics), moves)
 
 
@@ -62,7 +59,7 @@ class ProposedChange(BaseModel):
 
     - `outline` is a hash of the names in the stored topology to which the change applies.
     - `sources` contains all 'file:line' locations if the plan lists single flows, and is otherwise empty.
-    - `warnings` is empty. Release 0.9.0 requires the field, and repeats its entries in the reply.
+    - `warnings` is empty. It is still sent, because release 0.10.0 requires the field.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
@@ -77,7 +74,7 @@ class ProposedChange(BaseModel):
     vnis: NumberChanges
     kept: tuple[str, ...]
     sources: dict[str, str]
-    warnings: tuple[str, ...]
+    warnings: tuple[str, ...] = ()
 
 
 def encode_proposal(proposal: Proposal, *, with_sources: bool) -> ProposedChange | None:

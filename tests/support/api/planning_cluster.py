@@ -18,6 +18,7 @@ from starlette.types import Receive, Scope, Send
 
 from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.samples.prepared import basis_of
+from vswitchctl import __version__
 from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
 from vswitchctl.api.http.access_control import calls_of
@@ -53,7 +54,7 @@ class PlanningHost:
     """One host, which is also its own client for the other hosts in `cluster`."""
 
     def __init__(self, name: str, stored: Stored, cluster: Mapping[str, PlanningHost]) -> None:
-        self.host, self.version, self.database = name, "0.6.0", "shared"
+        self.host, self.version, self.database = name, __version__, "shared"
         self.intent = {stored.topology.name: stored}
         self.received: list[PeerRequest] = []
         self.netlink = ObservedNetlink(NetlinkState(), {}, {}, {})

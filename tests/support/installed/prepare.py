@@ -11,18 +11,16 @@ from tests.support.installed.network_manager import NETWORK_MANAGER_HOST
 from tests.support.installed.packages import prepare_package
 from tests.support.installed.previous_release import prepare_previous_package
 from tests.support.installed.roots import HYPERVISOR, NETPLAN_HOST, PLAIN_HOST, prepare_root
-from tests.support.releases import RELEASE_0_8_0
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/prepare-installed", description=__doc__)
-    parser.add_argument("--upgrade", action="store_true", help="also build the packages of earlier releases")
+    parser.add_argument("--upgrade", action="store_true", help="also build the previous release's package")
     parser.add_argument("--site", action="store_true", help="prepare all tests, for Debian 12 and 13")
     arguments = parser.parse_args()
     prepare_root(native_release(), PLAIN_HOST, prepare_package(native_release()))
     if arguments.site or arguments.upgrade:
         prepare_previous_package()
-        prepare_previous_package(RELEASE_0_8_0)
     if arguments.site:
         subprocess.run([CHECKOUT / "scripts/guest"], stdout=subprocess.DEVNULL, check=True)
         for role in (NETWORK_MANAGER_HOST, NETPLAN_HOST):

@@ -41,16 +41,20 @@ def file_request(text: str, **query: str) -> PeerRequest:
 
 
 def compare_plans(cluster: Cluster, request: PeerRequest, expected: tuple[str, ...] = ("change",)) -> Any:
-    """Return the plan, which must not depend on the release. `expected` lists what hv1 must receive."""
-    replies = []
-    for version, bodies in (("0.5.0", ("document",)), ("0.6.0", expected)):
-        cluster["hv1"].version = version
+    """Return the plan, which must equal that for the whole document. `expected` lists what hv1 receives."""
+
+    def plan(bodies: tuple[str, ...]) -> Any:
         cluster["hv1"].received = []
-        replies.append(cluster["hv0"].receive(request).json())
+        reply = cluster["hv0"].receive(request).json()
         received = cluster["hv1"].received
         assert tuple("change" if CHANGE_HEADER in sent.headers else "document" for sent in received) == bodies
-    assert replies[0] == replies[1]
-    return replies[1]
+        return reply
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("vswitchctl.api.peer_plans.encode_proposal", lambda *_, **__: None)
+        for_document = plan(("document",))
+    assert plan(expected) == for_document
+    return for_document
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -27,8 +27,8 @@ PORT = ChangeView(action="add", kind="port", name="br0:x1", entity="links/x", re
 DRIFT = PlanView(topology="shop", generation=1, changes=(PORT,), flows=(FlowCount(bridge="br0", add=2),))
 
 
-def as_plain_data(view: PlanView, exclude: set[str] | None = None) -> Any:
-    return json.loads(view.model_dump_json(exclude=exclude), object_hook=JsonObject)
+def as_plain_data(view: PlanView) -> Any:
+    return json.loads(view.model_dump_json(), object_hook=JsonObject)
 
 
 def test_both_clients_show_the_declared_change_and_no_device(capsys: pytest.CaptureFixture[str]) -> None:
@@ -51,8 +51,8 @@ def test_drift_is_described_in_a_sentence(capsys: pytest.CaptureFixture[str]) ->
     assert "If you apply the file, vswitchctl will repair 1 device and 2 flows." in capsys.readouterr().out
 
 
-def test_the_plan_of_an_older_daemon_lists_its_devices(capsys: pytest.CaptureFixture[str]) -> None:
-    for shown in (DRIFT, as_plain_data(DRIFT, {"declared"})):
+def test_a_plan_without_declared_changes_lists_its_devices(capsys: pytest.CaptureFixture[str]) -> None:
+    for shown in (DRIFT, as_plain_data(DRIFT)):
         show_plan(shown)
         printed = capsys.readouterr().out
         assert "br0:x1" in printed
@@ -96,7 +96,7 @@ def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture
     (finding,) = validate_submitted(unlinked)
     missing = WarningView(code="device-missing", message="a device is missing")
     own = DRIFT.with_warnings(as_warning(finding)).located("hv1")
-    view = own.beside(plan_of_older_host(str(finding), str(missing)).located("hv2"))
+    view = own.beside(plan_of_other_host(as_warning(finding), missing).located("hv2"))
     assert view.warnings == (str(finding), "hv2: a device is missing")
 
     def warnings(view: PlanView, document: object = None) -> list[str]:
@@ -110,20 +110,16 @@ def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture
     assert warnings(view, TopologyDocument(topology=unlinked)) == [other]
 
 
-def plan_of_older_host(*warnings: str) -> PlanView:
-    reply = {"topology": "shop", "generation": 0, "changes": [], "warnings": warnings}
-    return PlanView.model_validate_json(json.dumps(reply))
-
-
-def test_the_warnings_of_an_older_daemon_are_printed(capsys: pytest.CaptureFixture[str]) -> None:
-    show_plan(as_plain_data(plan_of_older_host("hv1: no libvirt"), {"warning_details", "interruptions"}))
-    assert "warning: hv1: no libvirt" in capsys.readouterr().out
+def plan_of_other_host(*warnings: WarningView) -> PlanView:
+    plan = PlanView(topology="shop", generation=0, changes=(), warning_details=warnings)
+    return PlanView.model_validate_json(plan.model_dump_json())
 
 
 def test_a_warning_of_several_hosts_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
     lost = WarningView(code="lost", entity="nodes/a", message="it is lost")
-    older = plan_of_older_host("no libvirt", "nodes/a: it is lost").located("hv1")
-    view = DRIFT.with_warnings(lost).located("hv2").beside(older, plan_of_older_host("nodes/b: it is lost"))
+    other = plan_of_other_host(WarningView(code="libvirt", message="no libvirt"), lost).located("hv1")
+    without_host = plan_of_other_host(lost.model_copy(update={"entity": "nodes/b"}))
+    view = DRIFT.with_warnings(lost).located("hv2").beside(other, without_host)
     assert view.warning_details[0] == lost.model_copy(update={"hosts": ("hv1", "hv2")})
     show_plan(view)
     assert [line for line in capsys.readouterr().out.splitlines() if line.startswith("warning")] == [

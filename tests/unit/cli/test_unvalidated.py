@@ -28,6 +28,7 @@ from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import FlowCount, PlanView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.settings import Settings
 
 TYPED = {"VSWITCHCTL_LOG_LEVEL": "INFO"}
@@ -75,7 +76,7 @@ def test_a_plan_without_changes_is_the_same_text_without_rich(
         generation=1,
         changes=(),
         flows=(FlowCount(bridge="br0", add=2, remove=1), FlowCount(host="hv1", bridge="br1", change=3)),
-        warnings=(warning,),
+        warning_details=(WarningView(code="example", message=warning),),
         foreign=("port br0:eth9",),
         addresses={"web1:eth0": ("10.0.0.1/24", "fd00::1/64")},
     )

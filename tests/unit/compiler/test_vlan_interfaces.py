@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.compiled_parts import ofctl_text
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.flows.names import HostNames
@@ -19,7 +20,6 @@ from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.topology import dump_graphml, dump_json, dump_yaml
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import apply_migrations

@@ -168,19 +168,6 @@ def link_sources(server: IntentServer) -> dict[str, str]:
     return {f"links/{row['name']}": row["source"] for row in server.rows("Link")}
 
 
-def test_an_older_host_finds_the_current_lines_in_the_rows(server: IntentServer, connect: Open) -> None:
-    writer, topology = connect(), many_vms.stored("lan", 20).topology
-    writer.write(topology, lines_of(topology))
-    writer.write(topology, lines_of(topology, 5))
-    assert not link_sources(server).items() & lines_of(topology, 5).items()
-    server.transact({"op": "insert", "table": "Host", "row": {"name": "hv4", "version": "0.5.0"}})
-    writer = connect()
-    for first in (5, 9):
-        writer.write(topology, lines_of(topology, first))
-        assert link_sources(server).items() <= lines_of(topology, first).items()
-        assert writer.read()["t"].sources == lines_of(topology, first)
-
-
 def test_a_write_of_an_older_release_cancels_the_shifts(server: IntentServer, connect: Open) -> None:
     writer, topology = connect(), many_vms.stored("lan", 20).topology
     writer.write(topology, lines_of(topology))

@@ -10,7 +10,7 @@ import pytest
 from tests.support.call_counts import calls_of
 from vswitchctl.intent import joined_nic_claims
 from vswitchctl.intent.joined_nic_allocation import JoinedNicRowBuilder
-from vswitchctl.intent.joined_nic_claims import Claims, TakeoverClock
+from vswitchctl.intent.joined_nic_claims import Claims
 from vswitchctl.intent.joined_nic_locks import OwnNotes
 from vswitchctl.intent.joined_nic_notes import Notes, dispute_note, handover_note, locks_of, veto_note
 from vswitchctl.model.state.intent import Stored
@@ -86,7 +86,7 @@ def random_notes(random: Random, rows: list[JoinedNic]) -> Notes:
 
 
 def decide(rows: list[JoinedNic], notes: Notes, moves: list[Move]) -> list[object]:
-    claims = Claims(rows, notes, HOSTS[:2], TakeoverClock(), moves)
+    claims = Claims(rows, notes, HOSTS[:2], moves)
     wanted = [
         OwnNotes(host, "site", notes, claims, {"u-1": "hv2"}, {"u-2", "u-3"}).desired() for host in HOSTS
     ]
@@ -108,7 +108,7 @@ def test_claims_are_decided_as_if_no_vm_were_settled(monkeypatch: pytest.MonkeyP
 
 
 def allocate(stored: Stored, rows: list[JoinedNic], notes: Notes, nics: list[JoiningNic]) -> list[JoinedNic]:
-    ordered = Claims(rows, notes, stored.hosts, TakeoverClock()).rows
+    ordered = Claims(rows, notes, stored.hosts).rows
     builder = JoinedNicRowBuilder("hv1", stored, ordered, [row(2), row(9)], nics, {one.zone for one in rows})
     builder.avoid([lock for lock in notes.locks.values() if lock.host != "hv1"])
     builder.keep_reservations(stored.reservations)

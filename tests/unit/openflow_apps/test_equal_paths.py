@@ -79,16 +79,11 @@ def test_a_single_cheapest_path_gets_no_group_and_no_flow() -> None:
     assert not desired.flows["spine2"].whole
 
 
-def test_beside_an_older_host_all_paths_are_ready_but_only_the_first_is_used() -> None:
-    topology = Topology.model_validate(fabric(LEAF_SPINE))
-    waiting = compiled_with_ports(allocated(topology, has_older_hosts=True))
-    sharing = compiled_with_ports(allocated(topology))
-    assert waiting.groups == {}
-    assert sharing.groups.keys() == {"left", "right"}
-    assert waiting.flows["spine2"].whole == sharing.flows["spine2"].whole != {}
-    assert waiting.flows["left"].whole.items() < sharing.flows["left"].whole.items()
-    assert not any(map(uses_group, waiting.flows["left"].whole.values()))
-    assert any(map(uses_group, sharing.flows["left"].whole.values()))
+def test_only_the_bridges_with_several_paths_use_groups() -> None:
+    desired = compiled_with_ports(allocated(Topology.model_validate(fabric(LEAF_SPINE))))
+    assert desired.groups.keys() == {"left", "right"}
+    assert desired.flows["spine2"].whole
+    assert any(map(uses_group, desired.flows["left"].whole.values()))
 
 
 def test_an_arriving_vm_gets_the_frames_that_its_old_host_sends_on_over_either_path() -> None:

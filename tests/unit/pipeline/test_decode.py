@@ -6,12 +6,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from tests.support.compiled_parts import ofctl_text
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline import actions as act
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC
-from vswitchctl.pipeline.decode import describe, ofctl_text
+from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT, REGISTERS

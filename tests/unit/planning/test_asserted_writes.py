@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.compiled_parts import change_text
 from tests.support.samples.asserted_shop import (
     ALWAYS_LINE,
     NEVER_LINE,
@@ -15,7 +16,6 @@ from tests.support.samples.asserted_shop import (
     edited,
 )
 from tests.support.samples.prepared import basis_of, errors_of, prepared
-from vswitchctl.cli.plan_text import change_text
 from vswitchctl.diagnostics.verification.assertions import check
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.row_decoding import to_stored

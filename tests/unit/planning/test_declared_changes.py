@@ -9,8 +9,8 @@ import pytest
 import yaml
 from pydantic import BaseModel
 
+from tests.support.compiled_parts import change_text
 from tests.support.samples.changed_shop import SHOP, edited, stored
-from vswitchctl.cli.plan_text import change_text
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Tenant, Topology
 from vswitchctl.planning.declared.difference import Declaration, declared_changes

@@ -27,9 +27,9 @@ OWNED = SITE.replace("external: true, ", "")
 
 def test_a_cluster_with_an_older_host_refuses_the_key() -> None:
     topology = stored(SITE).topology
-    refuse_new_keys(topology, "hv1", lambda: {"hv2": StoredHost("hv2", __version__)})
+    refuse_new_keys(topology, {"hv2": StoredHost("hv2", __version__)})
     with pytest.raises(Conflict, match="too old to read 'external': hv2"):
-        refuse_new_keys(topology, "hv1", lambda: {"hv2": StoredHost("hv2", "0.9.0")})
+        refuse_new_keys(topology, {"hv2": StoredHost("hv2", "0.9.0")})
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from typing import Any
 
@@ -56,17 +55,15 @@ def test_a_connection_that_two_hosts_track_counts_once() -> None:
 
 
 @pytest.mark.parametrize("may_cut", [True, False])
-def test_a_silent_or_older_host_is_named_if_the_change_can_cut(may_cut: bool) -> None:
+def test_a_silent_host_is_named_if_the_change_can_cut(may_cut: bool) -> None:
     here = EMPTY.model_copy(update={"may_cut_connections": may_cut})
-    older = PlanView.model_validate_json(json.dumps({"topology": "shop", "generation": 1, "changes": []}))
     current = PlanView.model_validate_json(EMPTY.model_dump_json())
     merged = here.beside(
         _plan_from_reply("hv2", Unreachable("no answer"), here),
-        _plan_from_reply("hv3", [older], here),
         _plan_from_reply("hv4", [current], here),
     )
     named = [(entry.kind, entry.hosts) for entry in merged.interruptions]
-    assert named == ([("unknown", ("hv2",)), ("unknown", ("hv3",))] if may_cut else [])
+    assert named == ([("unknown", ("hv2",))] if may_cut else [])
 
 
 def test_an_addition_puts_no_connection_at_risk() -> None:

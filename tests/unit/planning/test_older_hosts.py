@@ -47,32 +47,32 @@ def site(**keys: str):
 
 
 def hosts(**versions: str):
-    return lambda: {name: StoredHost(name, version) for name, version in versions.items()}
+    return {name: StoredHost(name, version) for name, version in versions.items()}
 
 
 @pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS)
-def test_a_new_key_needs_the_new_release_on_the_hosts_of_the_topology(placeholder: str, value: str) -> None:
+def test_a_new_key_needs_the_new_release(placeholder: str, value: str) -> None:
     topology = site(**{placeholder: value})
-    with pytest.raises(Conflict, match=r"too old to enforce all settings of the topology: hv2\. "):
-        refuse_new_keys(topology, "hv1", hosts(hv1=__version__, hv2="0.2.0"))
-    refuse_new_keys(topology, "hv1", hosts(hv1=__version__, hv2="0.10.0", unrelated="0.2.0"))
+    with pytest.raises(Conflict, match=r"too old to read '\w+': hv2"):
+        refuse_new_keys(topology, hosts(hv1=__version__, hv2="0.2.0"))
+    refuse_new_keys(topology, hosts(hv1=__version__, hv2="0.10.0"))
 
 
 def test_released_keys_work_with_older_hosts() -> None:
     topology = site()
     older = hosts(hv1=__version__, hv2="0.2.0")
-    refuse_new_keys(topology, "hv1", older)
+    refuse_new_keys(topology, older)
     change = PolicyChange("acls", "copy", topology.acls["web"])
-    prepared(PolicyRequest("shop", change), Stored(topology, 1, {}), hosts=older())
+    prepared(PolicyRequest("shop", change), Stored(topology, 1, {}), hosts=older)
 
 
 @pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS[3:])
 def test_a_single_acl_or_group_is_checked_too(placeholder: str, value: str) -> None:
     section, name = ("acls", "web") if placeholder == "PEER" else ("groups", "front")
     entity = getattr(site(**{placeholder: value}), section)[name]
-    with pytest.raises(Conflict, match="too old to enforce"):
+    with pytest.raises(Conflict, match="too old to read"):
         request = PolicyRequest("shop", PolicyChange(section, name, entity))
-        prepared(request, Stored(site(), 1, {}), hosts=hosts(hv2="0.2.0")())
+        prepared(request, Stored(site(), 1, {}), hosts=hosts(hv2="0.2.0"))
 
 
 @pytest.mark.parametrize("value", [0, 7])
@@ -85,7 +85,7 @@ def test_the_declaration_alone_makes_every_host_of_the_cluster_need_the_release(
         change = node_change_set(
             site(), "new", Namespace(kind="namespace", tenant="shop", interfaces=interfaces)
         )
-        refuse_new_keys(change.applied(site()), "hv1", hosts(unrelated=version), site(), change)
+        refuse_new_keys(change.applied(site()), hosts(unrelated=version), change)
 
     write_node("9.0.0")
     write_node("9.1.0", weight=value)

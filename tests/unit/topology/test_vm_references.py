@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
+from tests.support.compiled_parts import acl_rules
 from tests.support.samples.passes import Passes
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.features.acl.compile_rules import AclSets, acl_rules
+from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
 from vswitchctl.features.routing.compile_routers import switch_routers
 from vswitchctl.model.state.intent import Stored

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from vswitchctl.cli.bundle.folder import Folder
 from vswitchctl.cli.bundle.sources import PROBE, Request, Source
 from vswitchctl.diagnostics.doctor.bundle.redaction import redact_json
-from vswitchctl.errors import NotFound, RetryableError, VswitchctlError
+from vswitchctl.errors import RetryableError, VswitchctlError
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.host_report import HostReportView
 
@@ -89,12 +89,7 @@ def _collect_host(source: Source, share: int, host: str) -> Folder:
 
 
 def _add_report(folder: Folder, read: Callable[[Request], Iterator[Any]]) -> None:
-    try:
-        (document,) = read(REPORT)
-    except NotFound as error:
-        raise NotFound(
-            "the daemon of this host is older than release 0.10.0. Its log is in: journalctl -u vswitchctl"
-        ) from error
+    (document,) = read(REPORT)
     report = HostReportView.model_validate(document)
     folder.add("versions.json", _indented(report.versions))
     folder.add("settings.json", _indented(report.settings))

@@ -40,7 +40,6 @@ if TYPE_CHECKING:
         EvacuationRequest,
         MigrationProgress,
         MigrationRequest,
-        MigrationWay,
     )
 
 
@@ -394,7 +393,6 @@ class Client(Transport):
         """
         from vswitchctl.model.views.vms import MigrationProgress
 
-        self._check_release(request)
         is_done = False
         for step in self.stream("POST", f"/vms/{quote_name(domain)}/migration", MigrationProgress, request):
             if step.error:
@@ -411,7 +409,6 @@ class Client(Transport):
         """
         from vswitchctl.model.views.vms import EvacuationProgress
 
-        self._check_release(request)
         migrating = set[str]()
         for step in self.stream("POST", "/evacuation", EvacuationProgress, request):
             if step.phase in ("done", "failed"):
@@ -421,18 +418,6 @@ class Client(Transport):
             yield step
         if migrating:
             raise self._disconnect_error()
-
-    def _check_release(self, request: MigrationWay) -> None:
-        """Raise an error if the connected daemon is too old for the options of a migration request.
-
-        That daemon in turn checks the release of the source host.
-        """
-        from vswitchctl.model.views.inventory import HostView
-
-        if not request.new_options():
-            return
-        for daemon in self.list("/hosts", HostView, host="."):
-            request.check_release(daemon.name, daemon.version)
 
     @contextmanager
     def _suggest_topology(self, name: str) -> Iterator[None]:

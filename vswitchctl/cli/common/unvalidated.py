@@ -7,7 +7,7 @@ from collections.abc import Set
 from typing import Any, Final
 
 PLAN_FIELDS: Final = frozenset(
-    {"topology", "generation", "changes", "flows", "warnings", "foreign", "addresses", "findings"}
+    {"topology", "generation", "changes", "flows", "warning_details", "foreign", "addresses", "findings"}
 )
 """The JSON fields that `vswitchctl apply` requires in the daemon's reply to a plan request."""
 

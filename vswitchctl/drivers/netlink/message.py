@@ -31,7 +31,6 @@ from vswitchctl.model.state.resources import ROUTE_PROTOCOL, RouteSpec
 # These constants are defined in linux/netlink.h.
 NLMSG_ERROR = 2
 NLMSG_DONE = 3
-NLMSG_OVERRUN = 4
 NLA_F_NESTED = 1 << 15
 NLA_TYPE_MASK = 0x3FFF
 NLM_F_CAPPED = 0x100

@@ -6,11 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.ovsidl import Identity
-from vswitchctl.drivers.processes.database_copy import DATABASE, transact
 from vswitchctl.drivers.processes.server_versions import installed_version
-
-HOST_ROLE: Final = "host"
-"""The RBAC role that a member before release 0.9.0 gives to the hosts that connect to its relay."""
 
 HOST_MAY_WRITE: Final = {
     "Host": "name",
@@ -25,23 +21,6 @@ HOST_MAY_WRITE: Final = {
 A host may only insert and delete its own rows. The common name in its TLS certificate identifies the host.
 See `report_rules.py`.
 """
-
-
-def grant_roles(remote: str) -> None:
-    """Store the RBAC role that limits what hosts may write through the relay of an older member.
-
-    Raises Unreachable and UserError.
-    """
-    permissions = [
-        {
-            "op": "insert", "table": "RBAC_Permission", "uuid-name": f"may_{table}",
-            "row": {"table": table, "authorization": column, "insert_delete": True},
-        }
-        for table, column in HOST_MAY_WRITE.items()
-    ]  # fmt: skip
-    granted = ["map", [[table, ["named-uuid", f"may_{table}"]] for table in HOST_MAY_WRITE]]
-    role = {"op": "insert", "table": "RBAC_Role", "row": {"name": HOST_ROLE, "permissions": granted}}
-    transact(remote, DATABASE, [{"op": "delete", "table": "RBAC_Role", "where": []}, *permissions, role])
 
 
 def tls_arguments(directory: Path) -> tuple[str, ...]:

@@ -29,7 +29,6 @@ from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.drivers.processes.server_versions import (
     aborts_on_conversion_without_data,
     compatibility_options,
-    lacks_compatibility_options,
 )
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
@@ -122,10 +121,7 @@ class IntentServer:
         """
         if not self.clustered and self.daemon.pid is None:
             self.prepare()
-        if self._endangers_older_members():
-            self.restart()
-        else:
-            self.start()
+        self.start()
         self.upgrade_schema()
         if self.clustered:
             self.open_gate()
@@ -147,11 +143,6 @@ class IntentServer:
     def find_replaced_file(self) -> str:
         """Return the program or library of a running server that an update has replaced, or ''."""
         return self.daemon.find_replaced_file() or self.gate.find_replaced_file()
-
-    def _endangers_older_members(self) -> bool:
-        """Check whether a schema conversion by the running server could crash other members."""
-        pid = self.daemon.pid
-        return pid is not None and self.clustered and lacks_compatibility_options(pid)
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
         """Check that this host has the free TCP ports and valid certificates to join a database cluster.
@@ -247,14 +238,6 @@ class IntentServer:
         In a cluster, the upgrade applies to all members. Return (previous schema version, this release's
         schema version). Raises UserError and Unreachable.
         """
-        if self._endangers_older_members():
-            raise UserError(
-                (
-                    "cannot upgrade the schema, because an earlier release started this host's database "
-                    "server, and its conversion would crash members that have Open vSwitch 3.1"
-                ),
-                "restart the daemon, which also upgrades the schema: vswitchctl restart",
-            )
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
@@ -266,7 +249,7 @@ class IntentServer:
         if not address.startswith("ssl:") or (self.gate.pid is not None and self.filter.is_current):
             return
         Identity(self._pki).context()
-        self.close_gate()  # The relay of a release before 0.9.0 listens on the filter's port itself.
+        self.close_gate()
         arguments = f"--remote=punix:{self._relay_socket}", f"relay:{DATABASE}:{self.remote}"
         start_database(self._ovsdb_server("intent-gate", *arguments), self._relay_socket)
         try:

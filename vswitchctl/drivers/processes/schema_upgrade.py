@@ -6,10 +6,8 @@ A new minor version only adds tables and columns, so older daemons keep working 
 from __future__ import annotations
 
 import json
-from contextlib import suppress
 from pathlib import Path
 
-from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, grant_roles
 from vswitchctl.drivers.processes.database_copy import (
     DATABASE,
     read_rows,
@@ -17,10 +15,8 @@ from vswitchctl.drivers.processes.database_copy import (
     send_request,
     write_file,
 )
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.errors import UserError
 from vswitchctl.model.document.releases import parse_version
-
-ROLE_CHECK_TIMEOUT = 2.0
 
 
 def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str]:
@@ -54,20 +50,4 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
         except UserError:  # Ignore the error if another host has just upgraded the schema.
             if read_schema(remote, DATABASE).get("version") != wanted:
                 raise
-        grant_roles(remote)
-    elif current == wanted:
-        # Ignore errors, so that the database server can start even without a cluster quorum.
-        # The next start of the server will try again to add the missing RBAC permissions.
-        with suppress(Unreachable, UserError):
-            _complete_roles(remote)
     return current, wanted
-
-
-def _complete_roles(remote: str) -> None:
-    """Add any RBAC permissions that are missing because a schema upgrade was interrupted."""
-    select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
-    results = send_request(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
-    tables = {row["table"] for row in results[0].get("rows", ())}
-    # Skip a database without any RBAC permissions. It gets them when a cluster is created.
-    if tables and HOST_MAY_WRITE.keys() - tables:
-        grant_roles(remote)

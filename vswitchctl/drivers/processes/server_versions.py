@@ -8,7 +8,6 @@ earlier to 3.2 and later" in ovsdb(7), and parse_txn in ovsdb/ovsdb-server.c.
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.processes.database_file import find_program
@@ -23,15 +22,6 @@ def compatibility_options() -> tuple[str, ...]:
     # The output of --help omits the option, but the server fails if it gets an unknown one.
     is_known = program_output(find_program("ovsdb-server"), CONVERT_WITH_DATA, "--version") is not None
     return (CONVERT_WITH_DATA,) if is_known else ()
-
-
-def lacks_compatibility_options(pid: int) -> bool:
-    """Check whether a running server was started without these options, as releases before 0.9.0 did."""
-    try:
-        arguments = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
-    except (FileNotFoundError, ProcessLookupError):
-        return False
-    return CONVERT_WITH_DATA not in arguments and bool(compatibility_options())
 
 
 def aborts_on_conversion_without_data() -> bool:

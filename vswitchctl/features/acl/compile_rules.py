@@ -215,12 +215,6 @@ class AclSets:
         return cached.terms
 
 
-def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:
-    """Return the compiled rules of a single ACL. The topology must be valid."""
-    (acl_set,) = AclSets()(topology, numbers={(acl,): 0})  # The ID of the set is not used.
-    return iter(acl_set.rules)
-
-
 def _compile_rule(
     topology: Topology,
     acl: str,

@@ -10,11 +10,10 @@ from vswitchctl.compiler.cache import Items
 from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, search_list
 from vswitchctl.model.document.dhcp import Dhcp
-from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex, index_nodes
+from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import (
     MAX_IPV6_LEASES,
     MIN_IPV6_PREFIX,
@@ -52,11 +51,6 @@ class _Clients(NamedTuple):
 
     part: Topology
     reservations: tuple[Reservation, ...]
-
-
-def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
-    """Return the configuration files of each dnsmasq instance, keyed by the name of its namespace."""
-    return compile_changed_services(Items(), topology, index_nodes(topology), network_mtus(topology), places)
 
 
 def compile_changed_services(

@@ -157,10 +157,7 @@ class LanPlan:
                 yield LanWatch(owner, self._tags[port_network], heartbeat_port, uplink_port, mac, vids)
 
     def _heartbeat_networks(self, uplink: str, election: Election) -> set[str]:
-        """Return the networks in which an uplink sends its heartbeats.
-
-        Hosts with release 0.9.0 listen only in the network of the heartbeat port, so it is added for them.
-        """
+        """Return the networks in which an uplink sends its heartbeats."""
         contests = {
             location.network: location.contest for location in self._locations if location.uplink == uplink
         }
@@ -170,7 +167,7 @@ class LanPlan:
         if not chosen:
             outside = [network for network, contest in contests.items() if contest and contest.translates]
             chosen.add(default_heartbeat_network(outside, port_network))
-        if election.has_older_peers:
+        if not election.uplinks:  # Before the first election, no network is known to work.
             chosen.add(port_network)
         # An added network counts only if the uplink has a gateway in it.
         return chosen & gateway_networks
@@ -190,7 +187,7 @@ def own_election(layout: Topology, elections: Mapping[str, Election]) -> Electio
 @step(routing_layout, routing_links)
 def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str, str]]:
     """Return (uplink, bridge) for each uplink that sends heartbeats, on any host."""
-    port_networks = lan_gateways(layout, links).watched
+    port_networks = lan_gateways(layout, links).port_networks
     return [(uplink, links.attached[network][uplink]) for uplink, network in port_networks.items()]
 
 

@@ -1,7 +1,7 @@
 """Rank the hosts that can run a gateway on a physical LAN. The first one is the active gateway host.
 
 Every host ranks by itself, from the heartbeats that it receives. A host that is not ready changes the ID of
-its heartbeats. Release 0.9.0 takes such a host for dead, and so reaches the same result.
+its heartbeats.
 
 A heartbeat ID is the uplink's fixed `mark`, XORed with its handicaps. The lowest bits of the handicaps hold
 the `Standing`. Each of the following bits stands for outside networks in which the uplink cannot perform NAT.
@@ -120,10 +120,6 @@ def _rank_candidates(contest: Contest, state: UplinkElection, heard: frozenset[i
         weight = penalty(contest, candidate, state, heard)
         if weight is not None:
             penalties[candidate] = weight
-        elif candidate.uplink in state.deaf:
-            # This peer has an old release and hears no heartbeats, so it is active anyway and must come
-            # first.
-            penalties[candidate] = -1
     # The sort is stable, so the failover order decides between equal penalties.
     return sorted(penalties, key=penalties.__getitem__)
 

@@ -13,7 +13,6 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from math import inf
-from typing import Final
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.election import Contest, heard_standing, ids_of, penalty, reports_unfit
@@ -22,8 +21,7 @@ from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
 from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats
 from vswitchctl.features.lan.stopped_standbys import STOPPED_STANDBYS
-from vswitchctl.features.lan.uplink_timers import Hold, UplinkTimers
-from vswitchctl.model.document.releases import parse_version
+from vswitchctl.features.lan.uplink_timers import UplinkTimers
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.model.state.intent import Stored
@@ -31,13 +29,7 @@ from vswitchctl.model.state.resources import PortKey
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
-from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
-
-UPGRADE_TIME: Final = scaled(30.0)
-"""A host counts as old for this long after its upgrade, because it registers before it replaces its flows."""
-
-FIRST_RELEASE_WITH_STANDINGS: Final = (0, 10, 0)
 
 
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
@@ -82,25 +74,6 @@ def find_unreached(
             if network not in regained or reports_unfit(peer.mark, network, heard):
                 unreached.add((network, peer.uplink))
     return frozenset(unreached)
-
-
-def apply_reach(
-    seat: Seat, state: UplinkElection, reach: Reach, older_hosts: Collection[str]
-) -> UplinkElection:
-    """Return the state of an uplink after probes. `older_hosts` lists the hosts that run release 0.9.0."""
-    # Release 0.9.0 listens only in the network `seat.watched`, so it hears no heartbeats without that VLAN.
-    deaf = {
-        peer
-        for network, peer in reach.missing
-        if network == seat.watched and peer in seat.places and seat.places[peer].host in older_hosts
-    }
-    ever_worked = state.working | {network for network, _ in reach.reached}
-    return replace(
-        state,
-        heartbeat_networks=choose_heartbeat_networks(seat, reach, state.heartbeat_networks),
-        deaf=frozenset(deaf),
-        working=ever_worked & seat.outside,
-    )
 
 
 def remember_heartbeats(
@@ -161,11 +134,9 @@ class Elector(Worker, Watcher):
 
     def __init__(self, context: RuntimeContext) -> None:
         super().__init__("election of gateways", self._update)
-        self._context = context
         self._loop = context.loop
         self._file = ElectionFile(context.state_dir)
         self._timers: dict[SeatKey, UplinkTimers] = {}
-        self._upgrades: dict[str, Hold] = {}
         self._lock = threading.Lock()
         self._connected_bridges = frozenset[str]()
         # The reconcile loop queues the interrupted heartbeat ports, and each update takes them over.
@@ -222,21 +193,14 @@ class Elector(Worker, Watcher):
         self._connected_bridges = connected
         keys = {seat.key for seat in all_seats}
         self._timers = {key: timers for key, timers in self._timers.items() if key in keys}
-        self._upgrades = {name: hold for name, hold in self._upgrades.items() if name in seats_by_topology}
         self._loop.submit(ELECTIONS, elections)
         self._file.save(elections)
-        deadlines = [hold.until for hold in self._upgrades.values()]
+        deadlines = list[float]()
         for timers in self._timers.values():
             deadlines += timers.deadlines()
         return min((deadline - now for deadline in deadlines if now < deadline < inf), default=None)
 
     def _elect(self, stored: Stored, seats: Sequence[Seat], snapshot: Snapshot, now: float) -> Election:
-        name = stored.topology.name
-        older = self._older_hosts(stored)
-        if name not in self._upgrades:
-            was_mixed = snapshot.fact(ELECTIONS).get(name, Election()).has_older_peers
-            self._upgrades[name] = Hold(UPGRADE_TIME, is_on=was_mixed and self._is_first_update)
-        is_mixed = self._upgrades[name].update(bool(older), now)
         uplinks = {}
         for seat in seats:
             state = seat.state(snapshot)
@@ -245,30 +209,22 @@ class Elector(Worker, Watcher):
             regained = timers.regained(now, (reach or Reach()).isolated)
             if reach is not None:
                 unreached = find_unreached(seat.contests, reach, regained, seat.heard(snapshot))
-                state = replace(apply_reach(seat, state, reach, older), unreached=unreached)
+                networks = choose_heartbeat_networks(seat, reach, state.heartbeat_networks)
+                state = replace(state, heartbeat_networks=networks, unreached=unreached)
             state = replace(
                 state,
                 stopped=snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset()),
                 active=_active_networks(seat, snapshot),
                 remembered=remember_heartbeats(seat, state, reach or Reach(), seat.heard(snapshot)),
             )
-            state = self._judge_networks(seat, state, stored, snapshot, now, is_mixed=is_mixed)
+            state = self._judge_networks(seat, state, stored, snapshot, now)
             uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now)
-        return Election(uplinks, is_mixed)
+        return Election(uplinks)
 
     def _judge_networks(
-        self,
-        seat: Seat,
-        state: UplinkElection,
-        stored: Stored,
-        snapshot: Snapshot,
-        now: float,
-        *,
-        is_mixed: bool,
+        self, seat: Seat, state: UplinkElection, stored: Stored, snapshot: Snapshot, now: float
     ) -> UplinkElection:
         """Return the state with the standing and the handicaps that follow from missing VLANs.
-
-        `is_mixed` is true if some other hosts run release 0.9.0.
 
         An outside network is faulty if nothing replies in it. It is lacking if the uplink lacks one of the
         inside networks behind it, which may make it faulty too. The timers turn faulty networks into unfit
@@ -278,12 +234,6 @@ class Elector(Worker, Watcher):
         reach = snapshot.fact(REACH).get(seat.key, Reach())
         lacking = lacking_inside_networks(stored.topology, seat, reach)
         faulty = set(reach.isolated)
-        if is_mixed:
-            # Release 0.9.0 takes every gateway from a host that steps back, although it may lack the same
-            # VLAN. An uplink therefore steps back only for an outside network that has worked before.
-            lacking &= state.unfit
-            has_lost_working_network = bool(faulty & state.working)
-            faulty = seat.outside if lacking or has_lost_working_network else set()
         is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
         for network in lacking:
             # If all hosts have lost the VLAN, moving the gateway would not help. The active host therefore
@@ -327,17 +277,3 @@ class Elector(Worker, Watcher):
 
     def _is_connected(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
-
-    def _older_hosts(self, stored: Stored) -> set[str]:
-        """Return the other hosts whose release has no standings, or all if the database is unreachable."""
-        others = set(stored.topology.hosts) - {self._loop.host}
-        try:
-            registered = self._context.peers.registered()
-        except Unreachable:
-            return others
-        registered_others = others & registered.keys()
-        return {
-            host
-            for host in registered_others
-            if parse_version(registered[host].version) < FIRST_RELEASE_WITH_STANDINGS
-        }

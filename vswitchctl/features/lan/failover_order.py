@@ -31,26 +31,28 @@ class LanGateways(NamedTuple):
 
     - `orders` lists the uplinks that can serve each network's gateway, with the preferred uplink first. Each
       list has at most MAX_GATEWAY_HOSTS entries.
-    - `watched` maps each uplink that sends heartbeats to the network that release 0.9.0 uses for them.
+    - `port_networks` maps each uplink that sends heartbeats to the network of its heartbeat port.
     """
 
     orders: Mapping[str, tuple[str, ...]]
-    watched: Mapping[str, str]
+    port_networks: Mapping[str, str]
 
 
 def lan_gateways(topology: Topology, links: LinkIndex) -> LanGateways:
-    """Compute each gateway's failover order, and choose the networks that carry the heartbeats."""
+    """Compute each gateway's failover order, and choose the networks of the heartbeat ports."""
     routed = {
         network: uplinks
         for network, uplinks in links.lans.items()
         if uplinks and network in links.routers and routed_subnets(topology.networks[network])
     }
-    watched = _choose_heartbeat_networks(topology, routed) if routed else {}
+    port_networks = _choose_port_networks(topology, routed) if routed else {}
     orders = {
-        network: _failover_order(topology, network, uplinks, watched) for network, uplinks in routed.items()
+        network: _failover_order(topology, network, uplinks, port_networks)
+        for network, uplinks in routed.items()
     }
     sending = {uplink for order in orders.values() for uplink in order}
-    return LanGateways(orders, {uplink: watched[uplink] for uplink in sorted(sending & watched.keys())})
+    sending &= port_networks.keys()
+    return LanGateways(orders, {uplink: port_networks[uplink] for uplink in sorted(sending)})
 
 
 def mark(topology: str, uplink: str) -> int:
@@ -68,13 +70,13 @@ def outside_networks(topology: Topology) -> set[str]:
     return {router.outside for router in topology.routers.values() if router.outside}
 
 
-def default_heartbeat_network(outside: Collection[str], watched: str) -> str:
+def default_heartbeat_network(outside: Collection[str], port_network: str) -> str:
     """Return the network for an uplink's heartbeats until probes have shown which networks work."""
-    return min(outside, default=watched)
+    return min(outside, default=port_network)
 
 
 def _failover_order(
-    topology: Topology, network: str, uplinks: Collection[str], watched: Mapping[str, str]
+    topology: Topology, network: str, uplinks: Collection[str], port_networks: Mapping[str, str]
 ) -> tuple[str, ...]:
     """Return the uplinks that can serve a network's gateway, in failover order.
 
@@ -82,10 +84,12 @@ def _failover_order(
     the hosts.
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
-    counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
+    counts = Counter(port_networks[uplink] for uplink in uplinks if uplink in port_networks)
     heartbeat_network = _most_common(counts) if counts else None
     candidates = [
-        uplink for uplink in all_uplinks if heartbeat_network and watched.get(uplink) == heartbeat_network
+        uplink
+        for uplink in all_uplinks
+        if heartbeat_network and port_networks.get(uplink) == heartbeat_network
     ]
     # Without heartbeats there is no failover, so a single uplink serves the gateway.
     candidates = candidates[:MAX_GATEWAY_HOSTS] or all_uplinks[:1]
@@ -101,8 +105,8 @@ def _stable_hash(*words: str) -> int:
     return int.from_bytes(hashlib.blake2b("/".join(words).encode(), digest_size=8).digest())
 
 
-def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """Choose the network that carries each uplink's heartbeats.
+def _choose_port_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """Choose the network of each uplink's heartbeat port.
 
     Prefer the network that is shared by the most uplinks on the same physical LAN.
     """

@@ -120,8 +120,6 @@ class VlanObserver:
         # If a path has worked before, the reply is probably late because the remote host is busy.
         # Do not query the daemon of that host, because the query would add to the load.
         peers = self._readiness.ask({path.peer.host for path in silent if path.key not in self._has_replied})
-        older_hosts = {host for host, peer in peers.items() if peer.is_older}
-        silent = [path for path in silent if path.peer.host not in older_hosts]
         retries = probe(silent, SECOND_TIMEOUT)
         results |= {key: True for key, replied in retries.items() if replied}
         failed = []
@@ -133,19 +131,10 @@ class VlanObserver:
                 failed.append(path)
         reached_hosts = {path.peer.host for path in paths if path.key in results}
         unasked_hosts = {path.peer.host for path in failed} - peers.keys()
-        excused = self._find_excused_hosts(unasked_hosts, reached_hosts)
-        return results | {path.key: False for path in failed if path.peer.host not in excused}
-
-    def _find_excused_hosts(self, silent_hosts: set[str], reached_hosts: set[str]) -> set[str]:
-        """Return the hosts whose silence in a VLAN is not caused by the physical switches.
-
-        `reached_hosts` have replied in at least one VLAN.
-        """
-        downgraded_hosts = self._readiness.find_older(silent_hosts & reached_hosts)
         # A host that replies neither in a VLAN nor through its daemon is reported once, as a dead host.
-        suspects = self._readiness.ask(silent_hosts - reached_hosts)
+        suspects = self._readiness.ask(unasked_hosts - reached_hosts)
         dead_hosts = {host for host, peer in suspects.items() if not peer.parts}
-        return {*downgraded_hosts, *dead_hosts}
+        return results | {path.key: False for path in failed if path.peer.host not in dead_hosts}
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:

@@ -33,13 +33,13 @@ class Seat(NamedTuple):
 
     - `contests` holds the elections in which the uplink takes part, by network.
     - `places` holds the uplinks of all hosts by name.
-    - `watched` is the only network in which release 0.9.0 sends and receives heartbeats.
+    - `port_network` is the network to which the heartbeat port belongs.
     """
 
     uplink: UplinkPlace
     contests: Mapping[str, Contest]
     places: Mapping[str, UplinkPlace]
-    watched: str
+    port_network: str
 
     @property
     def key(self) -> SeatKey:
@@ -58,7 +58,7 @@ class Seat(NamedTuple):
 
     @property
     def default_network(self) -> str:
-        return default_heartbeat_network(self.outside, self.watched)
+        return default_heartbeat_network(self.outside, self.port_network)
 
     def peers(self, network: str) -> list[Candidate]:
         return [peer for peer in self.contests[network].order if peer.host != self.uplink.host]
@@ -102,11 +102,12 @@ def seats_by_network(intent: Intent, host: str) -> dict[tuple[str, str], Seat]:
 @derived(*GRAPH)
 def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -> tuple[Seat, ...]:
     links = wires(topology, failed)
-    # `watched` maps each uplink that sends heartbeats to the network that release 0.9.0 uses for them.
-    orders, watched = lan_gateways(topology, links)
+    orders, port_networks = lan_gateways(topology, links)
     places = layout_of(topology, home).uplinks
     outside = outside_networks(topology)
-    candidates = {name: Candidate(places[name].host, name, mark(topology.name, name)) for name in watched}
+    candidates = {
+        name: Candidate(places[name].host, name, mark(topology.name, name)) for name in port_networks
+    }
     seats = []
     for name, candidate in candidates.items():
         if candidate.host != host:
@@ -121,5 +122,7 @@ def _find_seats(topology: Topology, failed: FailedLinks, host: str, home: str) -
             # The uplinks on the same LAN compete with each other, including the local one.
             rivals = tuple(candidates[uplink] for uplink in electable if lan_of[uplink] == lan_of[name])
             contests[network] = Contest(network, order=rivals, own=candidate, translates=network in outside)
-        seats.append(Seat(uplink=places[name], contests=contests, places=places, watched=watched[name]))
+        seats.append(
+            Seat(uplink=places[name], contests=contests, places=places, port_network=port_networks[name])
+        )
     return tuple(seats)

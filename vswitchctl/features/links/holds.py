@@ -75,9 +75,8 @@ class LinkHolds:
             self._peers.ask(host, request)
         except NotFound as error:
             raise Conflict(
-                f"host {host} cannot hold the link down, because it lacks the link or runs a release "
-                "before 0.10.0",
-                f"wait until host {host} is in sync, or upgrade vswitchctl there",
+                f"host {host} cannot hold the link down, because it lacks the link",
+                f"wait until host {host} is in sync",
             ) from error
 
     def _wait_for_flows(self, stored: Stored, link: Hop, *, is_held: bool) -> None:

@@ -16,16 +16,12 @@ from vswitchctl.model.document.nat import Range
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.host_network import HostNetwork
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
-from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks, ReadHosts
-from vswitchctl.planning.older_hosts import hosts_before
+from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
-from vswitchctl.topology.queries.routing import routes_to_outside
 from vswitchctl.topology.queries.through_host import exit_uplinks
-from vswitchctl.topology.similar_names import list_some
 
 _NAT_USES = {"nat": "source NAT", "floating": "a floating IP", "forwards": "a port forward"}
 
@@ -145,21 +141,4 @@ def _remedy(topology: Topology, claim: Claim) -> str:
     return f"choose an address that no other system in network '{claim.network}' uses"
 
 
-def refuse_older_hosts(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
-    """Raise Conflict if a router sends IPv6 to its outside network, and a host cannot compile that."""
-    names = [name for name, router in topology.routers.items() if routes_to_outside(topology, router, 6)]
-    if not names:
-        return
-    older = hosts_before((0, 9, 0), topology.hosts, read_hosts())
-    if older:
-        raise Conflict(
-            f"{Section.ROUTERS.id(names[0])}: an IPv6 route to the outside network needs release 0.9.0, but "
-            f"these hosts run an older one: {list_some(older)}",
-            "upgrade these hosts first",
-        )
-
-
-HOOKS = PlanHooks(
-    refuse_in_cluster=refuse_older_hosts,
-    refuse_on_host=refuse_taken_addresses,
-)
+HOOKS = PlanHooks(refuse_on_host=refuse_taken_addresses)

@@ -64,8 +64,3 @@ DHCP_LEASES: Final = Release(
         "and the key 'dhcp' in port groups: {hosts}"
     ),
 )
-
-
-def predates_equal_paths(version: str) -> bool:
-    """Return whether a release knows only the first of several equal paths. An empty version is unknown."""
-    return bool(version) and parse_version(version) < (0, 10)

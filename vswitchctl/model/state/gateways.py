@@ -26,10 +26,8 @@ class UplinkElection:
     - `unreached` holds a (network, uplink) pair for each live peer that does not count in that network,
       because the LAN does not carry the network between the two hosts.
     - `stopped` holds such a pair for each standby host that cannot take over, because its daemon is stopped.
-    - `deaf` lists the uplinks of hosts with release 0.9.0 that receive no heartbeats, and so are active.
     - `active` lists the networks whose gateway runs on this uplink.
     - `is_pinned` makes the uplink run exactly those gateways, whatever it hears.
-    - `working` lists the outside networks that have ever worked through this uplink.
     - `unfit` lists the outside networks whose NAT this uplink leaves to others, because it lacks a network.
     - `remembered` holds an (outside network, heartbeat ID) pair for each ID that still counts in that network
       when it is no longer heard, because only the VLAN of the heartbeats may have failed.
@@ -39,23 +37,17 @@ class UplinkElection:
     heartbeat_networks: frozenset[str] = frozenset()
     unreached: frozenset[tuple[str, str]] = frozenset()
     stopped: frozenset[tuple[str, str]] = frozenset()
-    deaf: frozenset[str] = frozenset()
     active: frozenset[str] = frozenset()
     is_pinned: bool = False
-    working: frozenset[str] = frozenset()
     unfit: frozenset[str] = frozenset()
     remembered: frozenset[tuple[str, int]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class Election:
-    """The state of this host in the election of one topology's gateways.
-
-    `has_older_peers` is true if another host may listen for heartbeats in only one network.
-    """
+    """The state of this host in the election of one topology's gateways."""
 
     uplinks: Mapping[str, UplinkElection] = field(default_factory=dict)
-    has_older_peers: bool = True
 
     def of(self, uplink: str) -> UplinkElection:
         """Return the state of an uplink. One that was just renamed has heard no peer yet, and is pinned."""

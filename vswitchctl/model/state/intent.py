@@ -85,8 +85,6 @@ class Stored:
     """The addresses that wait for the return of their NICs, newest first."""
     maintenance: frozenset[str] = frozenset()
     """The topology's hosts that are in maintenance. A host that is shutting down also lists itself."""
-    has_older_hosts: bool = False
-    """True while a host of the cluster runs a release that knows only the first of several equal paths."""
     port_numbers: PortNumbers = field(default_factory=dict)
     """These include the numbers of removed links, which no other link may get."""
 

@@ -6,8 +6,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints
 
-from vswitchctl.errors import Conflict
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.topology import Name, NicMac
 from vswitchctl.model.views.common import OnHost, RequestBody, Status, View
 from vswitchctl.model.views.migrations import MigrationView
@@ -196,20 +194,6 @@ class MigrationWay(RequestBody):
             "An evacuation still prefers the other hosts. Default: false."
         ),
     )
-
-    def new_options(self) -> list[str]:
-        """Return the chosen options that a daemon before release 0.9.0 would silently ignore."""
-        chosen = {"--auto-converge": self.auto_converge, "--time-limit": self.time_limit}
-        return [option for option, value in chosen.items() if value]
-
-    def check_release(self, host: str, version: str) -> None:
-        """Raise Conflict if a host that handles this request would ignore one of its options."""
-        options = self.new_options()
-        if options and parse_version(version) < (0, 9, 0):
-            raise Conflict(
-                f"host '{host}' runs vswitchctl {version}, which would ignore {' and '.join(options)}",
-                "upgrade that host to release 0.9.0 and restart its daemon, or migrate without the option",
-            )
 
 
 class MigrationRequest(MigrationWay):

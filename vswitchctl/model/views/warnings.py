@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, Self
+from typing import Final, Self
 
-from pydantic import Field, computed_field, model_validator
+from pydantic import Field, computed_field
 
 from vswitchctl.model.views.common import View
 
@@ -26,18 +26,13 @@ SITE_CODES: Final = frozenset(
 """The codes of the warnings that follow from the database alone, and therefore name no host."""
 
 _VALIDATION_PREFIX: Final = "topology: warning: "
-"""Clients and hosts of release 0.9.0 recognise a warning of the validation by this prefix."""
+"""Clients of release 0.9.0 recognise a warning of the validation by this prefix."""
 
 
 class WarningView(View):
     """A problem that does not stop a request."""
 
-    code: str = Field(
-        description=(
-            "The kind of the warning, such as 'default-deny-ends'. It is 'unclassified' if the warning comes "
-            "from a host with a release before 0.10.0."
-        )
-    )
+    code: str = Field(description="The kind of the warning, such as 'default-deny-ends'.")
     entity: str = Field(
         "", description="The object or the key that the warning is about, such as 'nodes/web1', if any."
     )
@@ -67,10 +62,7 @@ class WarningView(View):
 
 
 def merge_warnings(warnings: Iterable[WarningView]) -> tuple[WarningView, ...]:
-    """Merge the warnings that differ only in their hosts.
-
-    The texts are compared, because a host of release 0.9.0 sends nothing else.
-    """
+    """Merge the warnings that differ only in their hosts."""
     merged: dict[str, WarningView] = {}
     for warning in warnings:
         first = merged.setdefault(warning.text, warning)
@@ -78,11 +70,6 @@ def merge_warnings(warnings: Iterable[WarningView]) -> tuple[WarningView, ...]:
             hosts = tuple(sorted({*first.hosts, *warning.hosts}))
             merged[warning.text] = first.model_copy(update={"hosts": hosts})
     return tuple(merged.values())
-
-
-def _from_text(text: str) -> WarningView:
-    code = VALIDATION if text.startswith(_VALIDATION_PREFIX) else "unclassified"
-    return WarningView(code=code, message=text.removeprefix(_VALIDATION_PREFIX))
 
 
 class WithWarnings(View):
@@ -97,17 +84,6 @@ class WithWarnings(View):
             f"{_VALIDATION_PREFIX}{warning}" if warning.code == VALIDATION else str(warning)
             for warning in self.warning_details
         )
-
-    @model_validator(mode="before")
-    @classmethod
-    def _read_texts(cls, data: Any) -> Any:
-        """Accept the reply of release 0.9.0, which has only the field `warnings`."""
-        if not isinstance(data, dict) or "warning_details" in data:
-            return data
-        texts = data.get("warnings")
-        if not isinstance(texts, list | tuple):
-            return data
-        return {**data, "warning_details": [_from_text(str(text)) for text in texts]}
 
     def with_warnings(self, *warnings: WarningView) -> Self:
         """Return a copy that also has these warnings."""

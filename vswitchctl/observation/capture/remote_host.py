@@ -14,13 +14,12 @@ import httpx
 from vswitchctl.cluster.api_errors import error_from_response
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter
-from vswitchctl.errors import Conflict, Forbidden, Unreachable, VswitchctlError
+from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
 from vswitchctl.observation.capture.stream import MAX_BUFFER_BYTES, CaptureStream
-from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(20.0)
@@ -103,8 +102,6 @@ class RemoteCapture:
         self._stream.warn(f"packets of host '{self.host}' may be missing: {reason}")
 
     def _open(self) -> httpx.Response:
-        if hosts_before((0, 8, 0), [self.host], self._peers.registered()):
-            raise Conflict(f"host '{self.host}' runs a release before 0.8.0", "upgrade that host")
         path = f"{_PATH}/{self._stream.endpoint}"
         content = self._request.model_dump_json().encode()
         try:

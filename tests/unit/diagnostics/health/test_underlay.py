@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply, error_from_problem
+from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
@@ -22,7 +22,6 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.health import Blockage
 from vswitchctl.model.views.inventory import PartView
 
@@ -158,24 +157,16 @@ def replied(result):
 
 
 @pytest.mark.parametrize(
-    ("health", "generation", "status", "expected"),
-    [
-        (b"", 2, "in-sync", (False, True)),
-        (b"", 1, "in-sync", (False, False)),
-        (b"", 0, "applying", (False, False)),
-        (
-            error_from_problem(Problem(type="about:blank", title="Not Found", status=404)),
-            2,
-            "in-sync",
-            (True, False),
-        ),
-        (Unreachable("no reply"), 2, "in-sync", (False, False)),
-    ],
+    ("generation", "status", "expected"),
+    [(2, "in-sync", True), (1, "in-sync", False), (0, "applying", False)],
 )
-def test_only_a_peer_that_has_the_flows_must_reply(health, generation, status, expected):
+def test_only_a_peer_that_has_the_flows_must_reply(generation, status, expected):
     part = PartView(topology="site", generation=generation, status=status).model_dump_json().encode()
-    state = peer_state(replied(health), replied(part))
-    assert (state.is_older, state.has_applied(site()[0])) == expected
+    assert peer_state(replied(part)).has_applied(site()[0]) == expected
+
+
+def test_a_silent_peer_need_not_reply():
+    assert not peer_state(replied(Unreachable("no reply"))).has_applied(site()[0])
 
 
 def test_dead_tunnels_are_grouped_by_their_cause():

@@ -8,30 +8,25 @@ from vswitchctl.features.lan import health_vlans
 from vswitchctl.features.lan.peer_readiness import PeerReadiness, PeerState
 
 APPLIED = PeerState(parts={"site": SimpleNamespace(generation=1)})
-OLDER = PeerState(is_older=True)
 
 
 @pytest.mark.parametrize(
-    ("has_worked", "version", "peer", "replies_to_retry", "expected", "is_queried"),
+    ("has_worked", "peer", "replies_to_retry", "expected", "is_queried"),
     [
-        (True, "0.7.0", APPLIED, True, True, False),
-        (True, "0.7.0", APPLIED, False, False, True),
-        (True, "0.7.0", PeerState(), False, None, True),
-        (True, "0.2.0", APPLIED, False, False, True),
-        (True, "0.2.0", OLDER, False, None, True),
-        (False, "0.2.0", OLDER, False, None, True),
-        (False, "0.7.0", APPLIED, False, False, True),
-        (False, "0.7.0", PeerState(), False, None, True),
-        (False, "0.7.0", PeerState(), True, True, True),
+        (True, APPLIED, True, True, False),
+        (True, APPLIED, False, False, True),
+        (True, PeerState(), False, None, True),
+        (False, APPLIED, False, False, True),
+        (False, PeerState(), False, None, True),
+        (False, PeerState(), True, True, True),
     ],
 )
-def test_an_unanswered_probe(monkeypatch, has_worked, version, peer, replies_to_retry, expected, is_queried):
+def test_an_unanswered_probe(monkeypatch, has_worked, peer, replies_to_retry, expected, is_queried):
     replies, queried = iter((False, replies_to_retry)), []
     monkeypatch.setattr(
         health_vlans, "probe_paths", lambda _, __, paths, ___: {path.key: next(replies) for path in paths}
     )
-    hosts = {"hv2": SimpleNamespace(name="hv2", version=version)}
-    readiness = PeerReadiness(SimpleNamespace(registered=lambda: hosts))
+    readiness = PeerReadiness(None)
     readiness.ask = lambda names: queried.extend(names) or dict.fromkeys(names, peer)
     observer = health_vlans.VlanObserver(SimpleNamespace(openflow=None), readiness)
     observer._has_replied = {"path"} if has_worked else set()

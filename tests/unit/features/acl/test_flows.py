@@ -12,12 +12,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openflow_apps.acl.app import Acl
+from tests.support.compiled_parts import acl_rules
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.policies import document
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
-from vswitchctl.features.acl.compile_rules import AclSets, acl_rules, remove_covered_terms
+from vswitchctl.features.acl.compile_rules import AclSets, remove_covered_terms
 from vswitchctl.features.acl.flow_budget import MAX_FLOWS_PER_ACL, acl_costs, check_acl_costs
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims

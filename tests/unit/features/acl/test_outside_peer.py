@@ -93,8 +93,8 @@ def test_the_plan_reports_the_widening_from_the_network_of_the_same_name() -> No
 def test_a_host_of_the_previous_release_prevents_only_the_new_peer() -> None:
     hosts = {"hv1": StoredHost("hv1", __version__), "hv2": StoredHost("hv2", "0.9.0")}
     with pytest.raises(Conflict, match=r"too old to read .*outside.*: hv2"):
-        refuse_new_keys(load(SITE), "hv1", lambda: hosts)
-    refuse_new_keys(load(BY_NAME), "hv1", lambda: hosts)
+        refuse_new_keys(load(SITE), hosts)
+    refuse_new_keys(load(BY_NAME), hosts)
     assert "outside" not in load(BY_NAME).acls["a"][0].model_dump()["from"]
 
 

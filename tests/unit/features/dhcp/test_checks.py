@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
+from tests.support.compiled_parts import compile_services
 from tests.support.samples.dhcp_site import dhcp_site, routes
 from vswitchctl.errors import Conflict
-from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
+from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.topology import Topology
@@ -110,7 +111,7 @@ def test_a_plan_names_the_lease_time_that_the_client_has_now() -> None:
 def test_older_hosts_never_receive_the_new_keys() -> None:
     hosts = {"old": StoredHost("old", "0.3.0")}
     unused = load(dhcp_site(client={"boot_file": "a"}, libvirt=True, portgroups={"back": {}}))
-    refuse_new_keys(unused, "new", lambda: hosts)
+    refuse_new_keys(unused, hosts)
     network = unused.model_dump()["networks"]["web"]
     assert not network["dhcp"].keys() & {"lease_time", "default_route"}
     assert "dhcp" not in network["portgroups"]["back"]
@@ -119,4 +120,4 @@ def test_older_hosts_never_receive_the_new_keys() -> None:
         dhcp_site(libvirt=True, portgroups={"back": {"dhcp": {}}}),
     ):
         with pytest.raises(Conflict, match="too old to read"):
-            refuse_new_keys(load(document), "new", lambda: hosts)
+            refuse_new_keys(load(document), hosts)

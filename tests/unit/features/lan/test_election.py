@@ -16,35 +16,29 @@ from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.reconcile.snapshot import ELECTIONS
 
 ORDER = tuple(Candidate(f"hv{number}", f"up{number}", mark("site", f"up{number}")) for number in (1, 2, 3))
-OLD = None
-"""Stands for a host with release 0.9.0, which is active unless it hears the mark of an earlier host."""
 
 
 def sender(host: Candidate, state: UplinkElection) -> int:
     return heartbeat_id(host.mark, state.standing, state.unfit)
 
 
-def test_exactly_one_host_translates_with_any_mix_of_standings_and_releases() -> None:
+def test_exactly_one_host_translates_with_any_mix_of_standings() -> None:
     states = [
         UplinkElection(standing, unfit=unfit)
         for standing, unfit in product(Standing, (frozenset(), frozenset({"wan"})))
     ]
     # Only an active host that compares itself with its peers is cut off without being unfit.
     states.remove(UplinkElection(Standing.CUT_OFF))
-    for mix in product([OLD, *states], repeat=len(ORDER)):
+    for mix in product(states, repeat=len(ORDER)):
         hosts = dict(zip(ORDER, mix, strict=True))
-        heard = {sender(host, state or UplinkElection()) for host, state in hosts.items()}
+        heard = {sender(host, state) for host, state in hosts.items()}
         active = []
-        for position, (host, state) in enumerate(hosts.items()):
-            if state is OLD:
-                is_active = heard.isdisjoint(earlier.mark for earlier in ORDER[:position])
-            else:
-                contest = Contest("wan", ORDER, host, translates=True)
-                is_active = rank_candidates(contest, state, heard)[0] == host
-            if is_active:
-                active.append(state or UplinkElection())
+        for host, state in hosts.items():
+            contest = Contest("wan", ORDER, host, translates=True)
+            if rank_candidates(contest, state, heard)[0] == host:
+                active.append(state)
         (winner,) = active
-        fit = [state or UplinkElection() for state in mix if state is OLD or not state.unfit]
+        fit = [state for state in mix if not state.unfit]
         if fit:
             assert winner == min(fit, key=lambda state: state.standing), mix
 
@@ -116,7 +110,12 @@ def test_a_damaged_file_is_reported_and_replaced(
 
 @pytest.mark.parametrize(
     "content",
-    [SAVED, SAVED.replace(b" ", b"\r\n\t") + b"\r\n", SAVED.replace(b"3", b'3, "key_of_a_later_release": 1')],
+    [
+        SAVED,
+        SAVED.replace(b" ", b"\r\n\t") + b"\r\n",
+        SAVED.replace(b"3", b'3, "key_of_a_later_release": 1'),
+        SAVED.replace(b"3}}", b'3, "deaf": [], "working": ["wan"]}}, "has_older_peers": false'),  # 0.10.0
+    ],
 )
 def test_a_file_with_other_keys_or_spacing_keeps_the_standing(tmp_path: Path, content: bytes) -> None:
     (tmp_path / FILE_NAME).write_bytes(content)

@@ -2,18 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.support.samples.shared_lan import site
-from vswitchctl.errors import Conflict
-from vswitchctl.feature import load_hooks
 from vswitchctl.features.lan.plan import shared_lan_warnings
 from vswitchctl.intent.history import apply_patch, create_patch, document_of, form_of
-from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Router, Topology
-from vswitchctl.planning.feature_hooks import PlanHooks
-from vswitchctl.planning.older_hosts import refuse_new_keys
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology import (
     dump_graphml,
     dump_json,
@@ -148,30 +141,6 @@ def with_tunnels(topology: Topology) -> Topology:
     data["nodes"]["fabric"] = {"kind": "overlay"}
     data["links"] += [{"ends": [bridge, "fabric"]} for bridge in ("br-1", "br-2")]
     return Topology.model_validate(data)
-
-
-def test_a_lan_beside_tunnels_and_nat_need_new_releases_on_their_hosts() -> None:
-    joined, versions = with_tunnels(site()), {"hv1": "0.2.0", "hv2": "0.1.0"}
-
-    def hosts() -> dict[str, StoredHost]:
-        return {name: StoredHost(name, version) for name, version in versions.items()}
-
-    refuse_in_cluster = load_hooks(PlanHooks)["lan"].refuse_in_cluster
-    with pytest.raises(Conflict, match=r"too old on these hosts: hv2\. .* would create a loop"):
-        refuse_in_cluster(joined, None, hosts)
-    with pytest.raises(Conflict):
-        refuse_in_cluster(joined, Stored(site(), 1, {}), hosts)
-    for harmless in (site(), with_tunnels(site(lan="separate"))):
-        refuse_in_cluster(harmless, None, hosts)
-    refuse_in_cluster(joined, Stored(joined, 1, {}), hosts)
-    edge = Router(tenant="red", networks=("web",), outside="wan", nat="198.51.100.10")
-    translating = site().model_copy(update={"routers": {"edge": edge}})
-    with pytest.raises(Conflict, match="release without NAT"):
-        refuse_new_keys(translating, "hv1", hosts, site())
-    refuse_new_keys(translating, "hv1", hosts, translating)
-    versions["hv2"] = "0.10.0"
-    refuse_in_cluster(joined, None, hosts)
-    refuse_new_keys(translating, "hv1", hosts)
 
 
 def test_uplinks_that_only_tags_join_are_named_where_tunnels_would_do() -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.compiled_parts import ofctl_text
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
 from vswitchctl.errors import Conflict
@@ -28,7 +29,6 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.pipeline.meters import meter_text
 from vswitchctl.planning.plan import Planner
 from vswitchctl.reconcile.device_diff import difference

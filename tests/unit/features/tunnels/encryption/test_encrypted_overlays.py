@@ -92,7 +92,7 @@ def test_host_names_with_the_same_inner_address_are_refused() -> None:
 
 def test_a_host_of_an_older_release_is_refused() -> None:
     with pytest.raises(Conflict, match="hv2"):
-        refuse_new_keys(loaded(encrypted_site()), "hv1", lambda: {"hv2": StoredHost("hv2", "0.6.0")})
+        refuse_new_keys(loaded(encrypted_site()), {"hv2": StoredHost("hv2", "0.6.0")})
 
 
 def test_keys_are_private_and_persistent(tmp_path: Path) -> None:
