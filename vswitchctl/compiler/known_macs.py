@@ -17,12 +17,8 @@ from vswitchctl.compiler.endpoints import (
     shared_ranges,
 )
 from vswitchctl.compiler.feature_hooks import Collected, MacLocation
-from vswitchctl.compiler.forwarding_plan import (
-    ForwardingPlan,
-    forwarding_plan,
-    routing_plan,
-    switch_paths,
-)
+from vswitchctl.compiler.forwarding_inputs import switch_paths
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan, routing_plan
 from vswitchctl.compiler.layout_parts import link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn

@@ -10,9 +10,10 @@ from typing import Any
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendments, Collected, SwitchNetworks, amend, collect_amendments
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan, networks_that_learn
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.known_macs import MacTable, mac_tables
 from vswitchctl.compiler.path_groups import path_groups
+from vswitchctl.compiler.port_memberships import networks_that_learn
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers, switch_ports
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner

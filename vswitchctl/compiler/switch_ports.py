@@ -9,14 +9,10 @@ from typing import Any
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
 from vswitchctl.compiler.feature_hooks import Collected
-from vswitchctl.compiler.forwarding_plan import (
-    ForwardingPlan,
-    end_membership,
-    forwarding_plan,
-    port_memberships,
-)
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.inputs import own_ofports, uplink_nodes
 from vswitchctl.compiler.parallel_links import port_places
+from vswitchctl.compiler.port_memberships import end_membership, port_memberships
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.state.resources import Owner, PortKey

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import Endpoint
 from vswitchctl.compiler.feature_hooks import CompileHooks
-from vswitchctl.compiler.forwarding_plan import host_endpoints
+from vswitchctl.compiler.forwarding_inputs import host_endpoints
 from vswitchctl.compiler.inputs import LAYOUT, RULE_PLACES, TAGS, TOPOLOGY, ZONES
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers, switch_ports
 from vswitchctl.features.acl.compile_local_links import local_links

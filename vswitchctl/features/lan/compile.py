@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_links, routing_plan, switch_links
+from vswitchctl.compiler.forwarding_inputs import routing_links, switch_links
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import local_layout, uplink_nodes
 from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.wiring import host_wiring

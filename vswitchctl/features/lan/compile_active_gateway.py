@@ -1,4 +1,9 @@
-"""Decide from the received heartbeats whether this host is the active gateway host of a physical LAN."""
+"""Decide from the received heartbeats whether this host is the active gateway host of a physical LAN.
+
+The host that comes first in a network's election (a `Contest`) is active, and the others are on standby. The
+exception is a *pinned* uplink, which keeps its present gateways because it cannot trust what it hears yet, or
+because its successor needs time to take over.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +26,8 @@ from vswitchctl.model.switch import LanGateway
 ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
 """The senders of the heartbeats that each uplink receives, as {(bridge, port number): sender IDs}."""
 
-StandbyGateways = Mapping[str, tuple[tuple[LanGateway, Contest | None], ...]]
-"""The gateways of each bridge, with the elections in which they take part."""
+GatewayElections = Mapping[str, tuple[tuple[LanGateway, Contest | None], ...]]
+"""The gateways of each bridge, with the elections in which they take part. They have no role yet."""
 
 
 @step(host_wiring, port_numbers, HEARTBEATS, compare=True)
@@ -42,7 +47,7 @@ def received_heartbeats(
 
 
 @step(routing_plan, lan_plan, port_numbers, compare=True)
-def _standby_gateways(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers) -> StandbyGateways:
+def _gateway_elections(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers) -> GatewayElections:
     return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
 
 
@@ -52,24 +57,26 @@ def is_undisputed(contest: Contest, state: UplinkElection, heard: frozenset[int]
     A pinned uplink normally keeps its roles whatever it hears. It must still take such a gateway, because the
     gateway's present host yields as soon as it hears the uplink.
     """
+    # A peer's `mark` is the heartbeat ID that it sends while it is ready.
     peer_ids = {peer.mark for peer in contest.order if peer != contest.own}
-    silent_ids = {mark for mark in peer_ids if heard_standing(mark, heard) is None}
+    silent_ids = {peer_id for peer_id in peer_ids if heard_standing(peer_id, heard) is None}
     heard_if_all_ready = heard | silent_ids
-    bare_state = UplinkElection(standing=state.standing, unfit=state.unfit)
-    ranking = rank_candidates(contest, bare_state, heard_if_all_ready)
+    # Keep only this uplink's own priority, so that no peer is left out of the ranking.
+    own_priority = UplinkElection(standing=state.standing, unfit=state.unfit)
+    ranking = rank_candidates(contest, own_priority, heard_if_all_ready)
     hears_peers = silent_ids != peer_ids
     return hears_peers and ranking[0] == contest.own
 
 
-@step(_standby_gateways, received_heartbeats, own_election, compare=True)
+@step(_gateway_elections, received_heartbeats, own_election, compare=True)
 def bridge_gateways(
-    standby: StandbyGateways, received: ReceivedHeartbeats, election: Election
+    gateways: GatewayElections, received: ReceivedHeartbeats, election: Election
 ) -> dict[str, tuple[LanGateway, ...]]:
     """Return the gateways of each bridge, each marked as active or standby."""
 
     def with_role(bridge: str, gateway: LanGateway, contest: Contest | None) -> LanGateway:
         """Set the field `answers`, which is true if this host is the active one."""
-        if contest is None:
+        if contest is None:  # The uplink is not in the failover order, so it stays on standby.
             return gateway
         if len(contest.order) == 1:
             return replace(gateway, answers=True)
@@ -84,5 +91,5 @@ def bridge_gateways(
 
     return {
         bridge: tuple(with_role(bridge, gateway, contest) for gateway, contest in entries)
-        for bridge, entries in standby.items()
+        for bridge, entries in gateways.items()
     }

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import Memberships
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_links, routing_plan
+from vswitchctl.compiler.forwarding_inputs import routing_links
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import ELECTIONS, local_layout
 from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers

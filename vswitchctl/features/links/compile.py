@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import CompileHooks
-from vswitchctl.compiler.forwarding_plan import switch_links, switch_paths
+from vswitchctl.compiler.forwarding_inputs import switch_links, switch_paths
 from vswitchctl.compiler.inputs import FAILED_TUNNELS, LAYOUT, own_ofports
 from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.parallel_links import main_links

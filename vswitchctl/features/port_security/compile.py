@@ -13,7 +13,7 @@ from vswitchctl.compiler.endpoints import (
     mac_number,
 )
 from vswitchctl.compiler.feature_hooks import CompileHooks
-from vswitchctl.compiler.forwarding_plan import host_endpoints
+from vswitchctl.compiler.forwarding_inputs import host_endpoints
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.switch import AllowedSource, PortSecurity, Prefix

@@ -22,7 +22,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import declared_add
 from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.traffic.grouping import list_groups
-from vswitchctl.planning.traffic.groups import AddressKind, Group, Role
+from vswitchctl.planning.traffic.groups import AddressKind, Group, GroupState
 from vswitchctl.planning.traffic.reach import Path, Reach, Side, Traffic, find_reach
 from vswitchctl.topology.queries.routing import router_of
 
@@ -85,7 +85,7 @@ class Comparison:
                 return True
         return False
 
-    def _side(self, group: Group, other: Role | None) -> Side:
+    def _side(self, group: Group, other: GroupState | None) -> Side:
         """Return a group as the peer of `other`. An uplink hides the addresses that are inside for it."""
         if other is None or not group.port.is_uplink:
             return Side(group, NOTHING)
@@ -197,7 +197,7 @@ def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator
 
     def is_vague(box: Box) -> bool:
         sides = ((sender, box.sources), (receiver, box.targets))
-        return any(group.is_future and places == group.everyone for group, places in sides)
+        return any(group.is_future and ids == group.everyone for group, ids in sides)
 
     precise = [box for box in boxes if not is_vague(box)]
     yield from precise
@@ -209,7 +209,7 @@ def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator
 
 
 def _find_areas(group: Group) -> set[str]:
-    return set[str]().union(*(_find_area(role.site.topology, role.port.network) for role in group.roles))
+    return set[str]().union(*(_find_area(state.site.topology, state.port.network) for state in group.states))
 
 
 def _find_area(topology: Topology, network: str) -> set[str]:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import FILTERED
-from vswitchctl.planning.traffic.groups import Group, Role
+from vswitchctl.planning.traffic.groups import Group, GroupState
 from vswitchctl.topology.queries.dns_names import names_by_acl
 
 
@@ -33,17 +33,17 @@ def list_name_differences(groups: Iterable[Group]) -> Iterator[NameDifference]:
 
 def _list_names(group: Group) -> set[str]:
     names = set[str]()
-    for role in group.roles:
-        for acl in role.members[0].acls:
-            names.update(names_by_acl(role.site.topology).get(acl, ()))
+    for state in group.states:
+        for acl in state.members[0].acls:
+            names.update(names_by_acl(state.site.topology).get(acl, ()))
     return names
 
 
-def _find_allowed(role: Role | None, name: str) -> tuple[Ranges, Ranges]:
+def _find_allowed(state: GroupState | None, name: str) -> tuple[Ranges, Ranges]:
     """Return the services that pass to a name, and those of them that pass only because of the name."""
-    if role is None:
+    if state is None:
         return NOTHING, NOTHING
-    role.site.work.spend()
-    rules = role.outbound
-    allowed = rules.verdicts(role.site.policy.name_bits(name)).allowed & FILTERED
+    state.site.work.spend()
+    rules = state.outbound
+    allowed = rules.verdicts(state.site.policy.name_bits(name)).allowed & FILTERED
     return allowed, allowed - rules.verdicts(0).allowed

@@ -27,7 +27,7 @@ from vswitchctl.diagnostics.verification.assertions.routers import (
 from vswitchctl.diagnostics.verification.assertions.stations import Label, Station
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.traffic.groups import Group, Role, primary_addresses
+from vswitchctl.planning.traffic.groups import Group, GroupState, primary_addresses
 
 _SIGNED_APART: Final = {"name", "node", "entity", "addresses", "labels", "trunk_labels", "acls"}
 """These fields of a station only name it, or enter the signature through its filters and its addresses."""
@@ -99,10 +99,10 @@ class _Version:
         self._filters: dict[Filter, int] = {}
         self._signatures: dict[Hashable, _Signature] = {}
 
-    def make_role(self, names: list[str]) -> Role | None:
+    def make_state(self, names: list[str]) -> GroupState | None:
         if names[0] not in self.stations:
             return None
-        return Role(self._site, [self.stations[name].station for name in names])
+        return GroupState(self._site, [self.stations[name].station for name in names])
 
     def sign(self, name: str) -> _Signature:
         if name not in self.stations:
@@ -223,8 +223,8 @@ def list_groups(old: Site, new: Site) -> list[Group]:
         names[before.sign(name), after.sign(name), is_moved].append(name)
     return [
         Group(
-            before.make_role(some),
-            after.make_role(some),
+            before.make_state(some),
+            after.make_state(some),
             may_send_otherwise=is_moved or was.sender != now.sender,
             may_receive_otherwise=is_moved or was.receiver != now.receiver,
         )

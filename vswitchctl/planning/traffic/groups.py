@@ -1,8 +1,12 @@
-"""Describe the stations that are treated alike both before and after a change.
+"""Describe the groups of stations that are treated alike both before and after a change.
 
-An endpoint stays the same when its address changes, so the sets of a plan contain *places* instead of
-addresses. The place of a primary address is the number of its station in the group, and any other address is
-its own place. The numbers of the stations begin behind the last IPv6 address.
+A station is anything that sends or receives, as in IEEE 802: an interface, the systems behind an uplink, or a
+stand-in for the VMs that may join a port group later. A plan compares the traffic between whole groups.
+
+An endpoint stays the same when its address changes, so the sets of a plan contain IDs instead of addresses:
+
+- The primary addresses of an endpoint all have one ID, which is `FIRST_STATION` plus its index in the group.
+- Any other address, such as a multicast address or one behind an uplink, is its own ID.
 """
 
 from __future__ import annotations
@@ -27,6 +31,7 @@ from vswitchctl.diagnostics.verification.assertions.services import FILTERED
 from vswitchctl.diagnostics.verification.assertions.stations import Station
 
 FIRST_STATION: Final = EVERY_ADDRESS.edges[-1]
+"""The IDs of the stations begin behind the last IPv6 address, so that one set can hold both kinds."""
 
 _BROADCAST: Final = single_addresses(["255.255.255.255"])
 
@@ -40,11 +45,11 @@ class AddressKind(IntEnum):
     LINK_LOCAL = 3
 
 
-Places = list[tuple[AddressKind, Ranges]]
+IdsByKind = list[tuple[AddressKind, Ranges]]
 
 
-class Role(Party):
-    """The stations of a group in one version of the topology."""
+class GroupState(Party):
+    """The stations of a group with their addresses and ACLs, either before or after the change."""
 
     @cached_property
     def is_attached(self) -> bool:
@@ -70,21 +75,21 @@ class Role(Party):
         station = self.members[index]
         return primary_addresses(station, find_attachment(station, self.site.attachments))
 
-    def numbers_of(self, addresses: Ranges) -> Ranges:
-        """Return the places of the endpoints that have one of these primary addresses."""
-        numbers = []
+    def endpoint_ids(self, addresses: Ranges) -> Ranges:
+        """Return the IDs of the endpoints that have one of these primary addresses."""
+        ids = []
         for address in addresses.numbers():
-            numbers += self._numbers[address]
-        self.site.work.spend(len(numbers) // 16)  # Collecting 16 numbers counts as one step of work.
-        return Ranges.of((number, number + 1) for number in numbers)
+            ids += self._ids_by_address[address]
+        self.site.work.spend(len(ids) // 16)  # Collecting 16 IDs counts as one step of work.
+        return Ranges.of((number, number + 1) for number in ids)
 
     @cached_property
-    def _numbers(self) -> Mapping[int, list[int]]:
-        numbers = defaultdict[int, list[int]](list)
+    def _ids_by_address(self) -> Mapping[int, list[int]]:
+        ids = defaultdict[int, list[int]](list)
         for index in range(len(self.members)):
             for address in self.primary_of(index).numbers():
-                numbers[address].append(FIRST_STATION + index)
-        return numbers
+                ids[address].append(FIRST_STATION + index)
+        return ids
 
 
 def primary_addresses(station: Station, attachment: Attachment | None) -> Ranges:
@@ -92,12 +97,12 @@ def primary_addresses(station: Station, attachment: Attachment | None) -> Ranges
 
 
 class Group:
-    """The same stations before and after a change. A role is None if the stations do not exist then."""
+    """The same stations before and after a change. A state is None if the stations do not exist then."""
 
     def __init__(
         self,
-        before: Role | None,
-        after: Role | None,
+        before: GroupState | None,
+        after: GroupState | None,
         *,
         may_send_otherwise: bool,
         may_receive_otherwise: bool,
@@ -106,39 +111,41 @@ class Group:
         self.after = after
         self.may_send_otherwise = may_send_otherwise
         self.may_receive_otherwise = may_receive_otherwise
-        self.roles = [role for role in (before, after) if role is not None]
-        """The existing roles, oldest first. `roles[0]` and `roles[-1]` are the same if only one exists."""
-        self.stations = self.roles[-1].members
-        self.port = self.roles[-1].port
+        self.states = [state for state in (before, after) if state is not None]
+        """The existing states, oldest first. `states[0]` and `states[-1]` are the same if only one exists."""
+        self.stations = self.states[-1].members
+        self.port = self.states[-1].port
         self.is_future = self.stations[0].is_stand_in
+        """True if the group stands for VMs that may join later."""
         self.is_endpoint = not self.is_future and not self.port.is_uplink
         self.everyone = Ranges((FIRST_STATION, FIRST_STATION + len(self.stations)))
-        self._places: dict[tuple[Role, Ranges, Ranges], Places] = {}
+        """The IDs of all stations of the group."""
+        self._ids: dict[tuple[GroupState, Ranges, Ranges], IdsByKind] = {}
 
     @cached_property
     def primary(self) -> Ranges:
         """Return the addresses that are primary before or after the change."""
-        return self.roles[0].primary | self.roles[-1].primary
+        return self.states[0].primary | self.states[-1].primary
 
     @cached_property
-    def lasting(self) -> Ranges:
+    def always_primary(self) -> Ranges:
         """Return the addresses that are primary whenever the stations exist."""
-        return self.roles[0].primary & self.roles[-1].primary
+        return self.states[0].primary & self.states[-1].primary
 
-    def places(self, role: Role, addresses: Ranges, hidden: Ranges) -> Places:
-        """Return the places of some addresses by their kinds, without the `hidden` addresses."""
-        key = (role, addresses, hidden)
-        if key not in self._places:
-            found = self._find_places(role, addresses - hidden)
-            self._places[key] = [(kind, some) for kind, some in found if some]
-        return self._places[key]
+    def ids_of(self, state: GroupState, addresses: Ranges, hidden: Ranges) -> IdsByKind:
+        """Return the IDs of some addresses by their kinds, without the `hidden` addresses."""
+        key = (state, addresses, hidden)
+        if key not in self._ids:
+            found = self._find_ids(state, addresses - hidden)
+            self._ids[key] = [(kind, some) for kind, some in found if some]
+        return self._ids[key]
 
-    def _find_places(self, role: Role, addresses: Ranges) -> Iterator[tuple[AddressKind, Ranges]]:
-        own = addresses & role.primary
+    def _find_ids(self, state: GroupState, addresses: Ranges) -> Iterator[tuple[AddressKind, Ranges]]:
+        own = addresses & state.primary
         if own:
-            yield AddressKind.PRIMARY, self._primary_places(role, own)
+            yield AddressKind.PRIMARY, self._primary_ids(state, own)
         rest = addresses - self.primary
-        multicast = rest & role.site.ways.multicast_addresses(role.port.network)
+        multicast = rest & state.site.ways.multicast_addresses(state.port.network)
         yield AddressKind.OTHER, rest - multicast - LINK_LOCAL
         yield AddressKind.LINK_LOCAL, rest & LINK_LOCAL
         # The broadcast address of a subnet changes with the subnet, so 255.255.255.255 stands for it.
@@ -146,17 +153,17 @@ class Group:
             multicast = (multicast & MULTICAST) | _BROADCAST
         yield AddressKind.MULTICAST, multicast
 
-    def _primary_places(self, role: Role, own: Ranges) -> Ranges:
+    def _primary_ids(self, state: GroupState, own: Ranges) -> Ranges:
         if self.is_endpoint:
-            return role.numbers_of(own)
-        if self.is_future:  # The numbers mean 'with some address', which survives a change of the subnet.
-            return (own & self.lasting) | self.everyone
+            return state.endpoint_ids(own)
+        if self.is_future:  # The IDs mean 'with some address', which survives a change of the subnet.
+            return (own & self.always_primary) | self.everyone
         return own
 
-    def users_of(self, places: Ranges) -> Ranges:
-        """Return the numbers of the stations that the places name, or of all stations if they name none."""
-        return (places & self.everyone) or self.everyone
+    def users_of(self, ids: Ranges) -> Ranges:
+        """Return the IDs of stations among `ids`, or those of all stations if `ids` has only addresses."""
+        return (ids & self.everyone) or self.everyone
 
-    def list_stations(self, numbers: Ranges) -> Iterator[Station]:
-        for start, stop in numbers.pairs():
+    def list_stations(self, ids: Ranges) -> Iterator[Station]:
+        for start, stop in ids.pairs():
             yield from self.stations[start - FIRST_STATION : stop - FIRST_STATION]

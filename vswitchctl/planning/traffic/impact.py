@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactLine, ImpactView, OutsideView
 from vswitchctl.planning.traffic.difference import Difference
-from vswitchctl.planning.traffic.groups import FIRST_STATION, Role
+from vswitchctl.planning.traffic.groups import FIRST_STATION, GroupState
 from vswitchctl.planning.traffic.lines import Line
 from vswitchctl.planning.traffic.reach import find_path, list_ways
 from vswitchctl.planning.traffic.reasons import explain
@@ -79,8 +79,8 @@ def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[Ou
             continue
         # Gained traffic exists in the newest version, and lost traffic in the oldest.
         version_index = -1 if found.gained else 0
-        sending = sender.roles[version_index]
-        receiving = receiver.roles[version_index]
+        sending = sender.states[version_index]
+        receiving = receiver.states[version_index]
         inner = receiving if outer is sender else sending
         for way in index_ways(sending, receiving).get(found.path.nat_address, ()):
             if way.services & found.box.services:
@@ -89,7 +89,7 @@ def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[Ou
     return tuple(dict.fromkeys(views))
 
 
-def _index_ways(a: Role, b: Role) -> Mapping[Ranges, list[Way]]:
+def _index_ways(a: GroupState, b: GroupState) -> Mapping[Ranges, list[Way]]:
     """Return the ways through a router by their NAT addresses."""
     ways = defaultdict[Ranges, list[Way]](list)
     for way in list_ways(a, b):
@@ -98,11 +98,13 @@ def _index_ways(a: Role, b: Role) -> Mapping[Ranges, list[Way]]:
     return ways
 
 
-def _describe_outside(found: Difference, inner: Role, way: Way, stored: Stored) -> Iterator[OutsideView]:
+def _describe_outside(
+    found: Difference, inner: GroupState, way: Way, stored: Stored
+) -> Iterator[OutsideView]:
     incoming = found.sender.group.port.is_uplink
     is_forward = bool(way.targets) and way.services != OF_VERSION[4]
-    places = found.box.targets if incoming else found.box.sources
-    for number in places.numbers():
+    ids = found.box.targets if incoming else found.box.sources
+    for number in ids.numbers():
         index = number - FIRST_STATION
         yield OutsideView(
             incoming=incoming,

@@ -143,23 +143,23 @@ def _widened(part: _Part) -> _Part:
     return part._replace(addresses=part.addresses and f"{part.addresses}, and possibly any address")
 
 
-def _describe_part(side: Side, places: Ranges, path: Path) -> _Part:
-    addresses = places & EVERY_ADDRESS
+def _describe_part(side: Side, ids: Ranges, path: Path) -> _Part:
+    addresses = ids & EVERY_ADDRESS
     words = ""
     if addresses and path.kind <= AddressKind.OTHER:
         usable = _find_usable(side, addresses)
         words = describe_addresses((addresses & usable) or addresses, usable)
-    return _Part(side, side.group.users_of(places), words)
+    return _Part(side, side.group.users_of(ids), words)
 
 
 def _find_usable(side: Side, addresses: Ranges) -> Ranges:
     """Return the addresses that a line means if it names none."""
     group = side.group
-    site = group.roles[-1].site
+    site = group.states[-1].site
     if group.port.is_uplink:
         return _OUTSIDE - side.hidden - exit_only_addresses(site.topology)
     if addresses & group.primary:
-        return group.lasting
+        return group.always_primary
     return ROUTABLE - group.primary - site.ways.multicast_addresses(group.port.network)
 
 
@@ -213,13 +213,13 @@ def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Gro
 def _name(group: Group, station: Station) -> str:
     if not group.port.is_uplink:
         return station.name
-    routers = group.roles[-1].site.topology.routers.values()
+    routers = group.states[-1].site.topology.routers.values()
     is_outside = any(router.outside == group.port.network for router in routers)
     return OUTSIDE if is_outside else f"the LAN of network {group.port.network}"
 
 
-def _network(group: Group, places: Ranges) -> str:
-    is_behind_next_hop = group.port.hops and (places & ROUTABLE) - group.primary
+def _network(group: Group, ids: Ranges) -> str:
+    is_behind_next_hop = group.port.hops and (ids & ROUTABLE) - group.primary
     return OUTSIDE if group.port.is_uplink or is_behind_next_hop else group.port.network
 
 

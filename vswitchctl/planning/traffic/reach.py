@@ -14,14 +14,14 @@ from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, EVERY_SERVICE, FILTERED
 from vswitchctl.diagnostics.verification.assertions.ways import Way
-from vswitchctl.planning.traffic.groups import AddressKind, Group, Role
+from vswitchctl.planning.traffic.groups import AddressKind, Group, GroupState
 
 NON_IP: Final = Ranges.one(EVERY_SERVICE.edges[-1] + 1)
 """The service of the frames that carry neither IP nor ARP. Any rule drops them."""
 
 
 class Path(NamedTuple):
-    """What distinguishes packets between the same places.
+    """What distinguishes packets between the same endpoints.
 
     - `nat_address` has the outside addresses of the receiver if `is_inbound`, and else those of the sender.
     - `inside_port` is the port to which a forward translates the packets, or 0.
@@ -37,7 +37,7 @@ class Path(NamedTuple):
 
 
 Traffic = defaultdict[Path, list[Box]]
-"""The packets on each path. The boxes have places (see `groups.py`), and the services before NAT."""
+"""The packets on each path. The boxes have IDs (see `groups.py`), and the services before NAT."""
 
 
 class Reach(NamedTuple):
@@ -60,18 +60,21 @@ class Side(NamedTuple):
     hidden: Ranges
 
 
-def list_ways(a: Role, b: Role) -> Iterator[Way]:
-    """Yield the ways between two roles. The outside needs no relay, because it is behind every uplink."""
+def list_ways(a: GroupState, b: GroupState) -> Iterator[Way]:
+    """Yield the ways between two groups in one version.
+
+    The outside needs no relay, because it is behind every uplink.
+    """
     ways = a.site.ways
     find = ways.inside if a.port.is_uplink or b.port.is_uplink else ways.between
-    has_known_links = all(role.is_attached and not role.members[0].is_stand_in for role in (a, b))
+    has_known_links = all(state.is_attached and not state.members[0].is_stand_in for state in (a, b))
     for way in find(a.terminal, b.terminal):
         # A way has an entity if it leads through a router, and none if it stays on the link.
         if way.entity or not has_known_links or is_linked(a, b, way):
             yield way
 
 
-def find_path(a: Role, way: Way) -> Path:
+def find_path(a: GroupState, way: Way) -> Path:
     """Return the path of the packets that the sender `a` sends along a way."""
     if way.targets:  # The way has destination NAT.
         return Path(
@@ -90,8 +93,8 @@ def find_path(a: Role, way: Way) -> Path:
     return Path(nat_address=way.seen or NOTHING, through_host=is_leaving and is_masqueraded)
 
 
-def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> Reach:
-    """Return the traffic between the roles that two groups have in the same version."""
+def find_reach(sender: Side, a: GroupState | None, receiver: Side, b: GroupState | None) -> Reach:
+    """Return the traffic between the states that two groups have in the same version."""
     reach = Reach(defaultdict(list), defaultdict(list), defaultdict(list))
     if a is None or b is None or not b.admitted_sources & a.possible_sources:
         return reach
@@ -111,12 +114,12 @@ def find_reach(sender: Side, a: Role | None, receiver: Side, b: Role | None) -> 
         for traffic, boxes in zip(reach, found, strict=True):
             for box in boxes:
                 a.site.work.spend(2)
-                sources = sender.group.places(a, box.sources, sender.hidden)
-                targets = receiver.group.places(b, box.targets, receiver.hidden)
+                sources = sender.group.ids_of(a, box.sources, sender.hidden)
+                targets = receiver.group.ids_of(b, box.targets, receiver.hidden)
                 for (source_kind, senders), (target_kind, receivers) in product(sources, targets):
                     if source_kind is not AddressKind.MULTICAST:  # No receiver accepts such a source.
-                        placed = Box(senders, receivers, box.services)
-                        _add(traffic, path._replace(kind=max(source_kind, target_kind)), way, placed)
+                        by_id = Box(senders, receivers, box.services)
+                        _add(traffic, path._replace(kind=max(source_kind, target_kind)), way, by_id)
         is_between_endpoints = sender.group.is_endpoint and receiver.group.is_endpoint
         if not way.entity and is_between_endpoints and _passes_frames(a, b):
             reach.certain[Path()].append(Box(sender.group.everyone, receiver.group.everyone, NON_IP))
@@ -136,19 +139,19 @@ def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
         traffic[path].append(box._replace(services=translated))
 
 
-def _list_connections(a: Role, b: Role, way: Way) -> Iterator[Box]:
+def _list_connections(a: GroupState, b: GroupState, way: Way) -> Iterator[Box]:
     wanted = Box(a.primary, b.primary, way.after_nat(way.services))
     for course in usable_courses(a, b, way, wanted):
         yield from course.connections()
 
 
-def _list_possible(a: Role, b: Role, way: Way) -> Iterator[Box]:
+def _list_possible(a: GroupState, b: GroupState, way: Way) -> Iterator[Box]:
     for passage in passages(a, b, way):
         if not passage.needs_lookup:  # `dns_names` compares what a lookup opens.
             part = passage.way
             yield Box(part.sources, part.targets or part.destinations, part.services)
 
 
-def _passes_frames(a: Role, b: Role) -> bool:
+def _passes_frames(a: GroupState, b: GroupState) -> bool:
     has_rules = a.outbound.entries or b.inbound.entries
     return a.is_attached and b.is_attached and not has_rules

@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference
-from vswitchctl.planning.traffic.groups import AddressKind, Role
+from vswitchctl.planning.traffic.groups import AddressKind, GroupState
 from vswitchctl.planning.traffic.lines import Line
 from vswitchctl.planning.traffic.reach import NON_IP, find_path, list_ways
 
@@ -27,23 +27,25 @@ def explain(line: Line, *, after: bool) -> Cause:
     groups = (
         [found.group] if isinstance(found, NameDifference) else [found.sender.group, found.receiver.group]
     )
-    roles = []
+    states = []
     for group, station in zip(groups, line.stations, strict=True):
-        role = group.after if after else group.before
-        if role is None and group.port.is_uplink:
+        state = group.after if after else group.before
+        if state is None and group.port.is_uplink:
             return Cause(f"network '{group.port.network}' has no uplink")
-        if role is None:
+        if state is None:
             return Cause(f"{station.name} does not exist")
         # The station's ACLs may have other names than the equal ones of the rest of its group.
-        member = role.members[group.stations.index(station)]
-        roles.append(Role(role.site, [member]))
+        member = state.members[group.stations.index(station)]
+        states.append(GroupState(state.site, [member]))
     passes = found.gained == after  # Gained traffic passes after the change, and lost traffic before it.
     if isinstance(found, NameDifference):
-        return _explain_name(found, roles[0], passes=passes)
-    return _explain_packet(found, line.stations, roles[0], roles[1], passes=passes)
+        return _explain_name(found, states[0], passes=passes)
+    return _explain_packet(found, line.stations, states[0], states[1], passes=passes)
 
 
-def _explain_packet(found: Difference, pair: tuple[Station, ...], a: Role, b: Role, *, passes: bool) -> Cause:
+def _explain_packet(
+    found: Difference, pair: tuple[Station, ...], a: GroupState, b: GroupState, *, passes: bool
+) -> Cause:
     if found.box.services == NON_IP:
         return _UNFILTERED if passes else Cause("an ACL or a missing link stops frames that carry no IP")
     has_only_dhcp_replies = not (found.box.services - DHCP_REPLIES)
@@ -56,17 +58,17 @@ def _explain_packet(found: Difference, pair: tuple[Station, ...], a: Role, b: Ro
     return next(causes, Cause("no link, route or NAT carries both the packet and its reply"))
 
 
-def _explain_name(found: NameDifference, role: Role, *, passes: bool) -> Cause:
-    rules = role.outbound
-    bits = role.site.policy.name_bits(found.name)
+def _explain_name(found: NameDifference, state: GroupState, *, passes: bool) -> Cause:
+    rules = state.outbound
+    bits = state.site.policy.name_bits(found.name)
     service = Ranges.one(choose_service(found.services))
     if not passes:
-        return Drop.of(rules, bits, service).describe(role.members[0])
+        return Drop.of(rules, bits, service).describe(state.members[0])
     entry = rules.deciding_entry(bits, service)
     return _UNFILTERED if entry is None else rule_cause(entry)
 
 
-def _list_example_ways(found: Difference, a: Role, b: Role) -> Iterator[Way]:
+def _list_example_ways(found: Difference, a: GroupState, b: GroupState) -> Iterator[Way]:
     """Yield the ways of the example, each narrowed to its packet."""
     service = choose_service(found.box.services - NON_IP)
     version = VERSIONS[Packet.of(service).version]
@@ -82,23 +84,25 @@ def _list_example_ways(found: Difference, a: Role, b: Role) -> Iterator[Way]:
             yield way
 
 
-def _find_address(role: Role, places: Ranges) -> Ranges:
-    """Return the lowest address of each IP version in `places`, or else the primary addresses."""
-    addresses = places & EVERY_ADDRESS
+def _find_address(state: GroupState, ids: Ranges) -> Ranges:
+    """Return the lowest address of each IP version in `ids`, or else the primary addresses."""
+    addresses = ids & EVERY_ADDRESS
     if not addresses:
-        return role.primary
+        return state.primary
     by_version = filter(None, (addresses & version for version in VERSIONS.values()))
     return Ranges.union(Ranges.one(some.edges[0]) for some in by_version)
 
 
-def _list_permissions(ways: list[Way], a: Role, b: Role) -> Iterator[Cause]:
+def _list_permissions(ways: list[Way], a: GroupState, b: GroupState) -> Iterator[Cause]:
     for way in ways:
         for passage in passages(a, b, way):
             rules = passage.find_rules(passage.way.services)
             yield rule_cause(rules[0]) if rules else _UNFILTERED
 
 
-def _list_denials(ways: list[Way], pair: tuple[Station, ...], a: Role, b: Role) -> Iterator[Cause]:
+def _list_denials(
+    ways: list[Way], pair: tuple[Station, ...], a: GroupState, b: GroupState
+) -> Iterator[Cause]:
     for way in ways:
         _, at_sender, at_receiver = Course.of(a, b, way)
         for remote in as_destinations(b, way):
