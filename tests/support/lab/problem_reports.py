@@ -28,14 +28,21 @@ class ProblemReports:
     def lines(self, pattern):
         return re.findall(f"^.*{pattern}.*$", self._log()[self._log_start :], re.MULTILINE)
 
-    def wait_for_start(self, kind, words=()):
-        """Wait for the line about the start of a problem, without any request to the daemon."""
-        what = f"{self._host} logs a problem of the kind {kind} with the words {words}"
-        return until(lambda: self._start_line(kind, words), what)
+    def wait_for_start(self, kind, words=(), meanwhile=None):
+        """Wait for the line about the start of a problem, without any request to the daemon.
 
-    def _start_line(self, kind, words):
-        lines = self.lines(rf" (?:WARNING|ERROR) \S+ problem (?:began|changed) \({kind},")
-        return next((line for line in lines if all(word in line for word in words)), None)
+        The function `meanwhile` is called each time that the line is still missing.
+        """
+
+        def find():
+            for line in self.lines(rf" (?:WARNING|ERROR) \S+ problem (?:began|changed) \({kind},"):
+                if all(word in line for word in words):
+                    return line
+            if meanwhile:
+                meanwhile()
+            return None
+
+        return until(find, f"{self._host} logs a problem of the kind {kind} with the words {words}")
 
     def wait_for_end(self, kind):
         until(
@@ -63,17 +70,16 @@ class ProblemReports:
         The earlier scrape is the last one before the log confirms the problem. A fault can have another cause
         at its very beginning, as when one tunnel of a host times out before the others.
         """
-        scrapes = [self.scrape_with(kind)]
+        earlier = latest = self.scrape_with(kind)
 
-        def is_logged():
+        def scrape_again():
+            # Whether `latest` preceded the line is known only after the log has been read again.
+            nonlocal earlier, latest
+            earlier = latest
             latest = self.scrape_with(kind)
-            line = self._start_line(kind, words)
-            if not line:
-                scrapes.append(latest)
-            return line
 
-        until(is_logged, f"{self._host} logs a problem of the kind {kind} with the words {words}")
-        assert_alert([scrapes[-1], self.scrape_with(kind)] * (LONG_ENOUGH // 2), kind=kind, **labels)
+        self.wait_for_start(kind, words, meanwhile=scrape_again)
+        assert_alert([earlier, self.scrape_with(kind)] * (LONG_ENOUGH // 2), kind=kind, **labels)
 
     def check_end(self, kind):
         assert_no_alert([self.clear_scrape()] * LONG_ENOUGH)
