@@ -32,8 +32,10 @@ def test_monitoring_keeps_the_isolation(world: World, tmp_path: Path, seed: int)
     check_isolation(world, seed, tmp_path, is_monitored=True)
 
 
-@pytest.mark.both_datapaths
-@pytest.mark.parametrize(("seed", "is_monitored"), [(107, False), (seeds.KERNEL_TWO_HOSTS, True)])
+@pytest.mark.parametrize(
+    ("seed", "is_monitored"),
+    [(107, False), pytest.param(seeds.KERNEL_TWO_HOSTS, True, marks=pytest.mark.both_datapaths)],
+)
 def test_no_forbidden_packet_arrives_without_acls_or_nat(
     world: World, tmp_path: Path, seed: int, is_monitored: bool
 ) -> None:

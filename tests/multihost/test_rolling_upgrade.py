@@ -90,6 +90,11 @@ def convert_the_cluster(lab: Lab) -> None:
     assert [ca_keys(host) for host in HOSTS] == [keys] * 3
 
 
+@pytest.fixture(scope="module")
+def previous_release(tmp_path_factory: pytest.TempPathFactory) -> str:
+    return str(installed(tmp_path_factory.mktemp("previous"), PREVIOUS_RELEASE.commit))
+
+
 def hosts_with_the_previous_release(lab: Lab) -> list[str]:
     return [host["name"] for host in lab.api("hv1", "/hosts") if host["version"] == PREVIOUS_RELEASE.version]
 
@@ -97,10 +102,10 @@ def hosts_with_the_previous_release(lab: Lab) -> list[str]:
 @pytest.mark.alone
 @pytest.mark.parametrize("order", [HOSTS, HOSTS[::-1]], ids=["standby first", "active first"])
 def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, order: tuple[str, ...]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, previous_release: str, order: tuple[str, ...]
 ) -> None:
     """hv3 performs the source NAT for the endpoints of hv1, and hv1 translates the floating IP itself."""
-    monkeypatch.setenv("PYTHONPATH", str(installed(tmp_path, PREVIOUS_RELEASE.commit)))
+    monkeypatch.setenv("PYTHONPATH", previous_release)
     monkeypatch.setenv("PYTHONSAFEPATH", "1")
     with NatSite(tmp_path, THREE_HOSTS, HOSTS[::-1]).running() as lab:
         monkeypatch.undo()
@@ -158,14 +163,13 @@ def test_a_host_that_is_too_old_is_named_and_loses_no_packet_and_nothing_stored(
 
 @pytest.mark.alone
 def test_vms_migrate_in_both_directions_halfway_through_an_upgrade(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, previous_release: str
 ) -> None:
     """hv4 is not a member. It runs the previous release while the upgraded members seal its migrations.
 
     No pings run during the migrations. The userspace datapath of Open vSwitch 3.1 drops a few tunnel packets
     whenever a TAP device comes or goes, even if the device is never connected to the switch.
     """
-    release = str(installed(tmp_path, PREVIOUS_RELEASE.commit))
     lab = GuestLab(Path(shutil.copy(Path(__file__).with_name("upgrade.yaml"), tmp_path)))
 
     def migrate_both(source: str, target: str) -> None:
@@ -199,7 +203,7 @@ def test_vms_migrate_in_both_directions_halfway_through_an_upgrade(
                 until(lambda: all(map(lab.in_sync, (*HOSTS, "hv4"))), "all hosts are in sync")
 
     try:
-        monkeypatch.setenv("PYTHONPATH", release)
+        monkeypatch.setenv("PYTHONPATH", previous_release)
         monkeypatch.setenv("PYTHONSAFEPATH", "1")
         lab.up("--libvirt")
         monkeypatch.undo()

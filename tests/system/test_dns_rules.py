@@ -41,6 +41,7 @@ from tests.support.traffic.movable_connection import connection
 from tests.support.waiting import until
 from vswitchctl.drivers.processes.pidfile import wait_exit
 
+# The tests that concern only the DNS relay are not repeated on the slow kernel datapath.
 pytestmark = pytest.mark.both_datapaths
 
 SERVICE, UPDATES = "10.1.0.1", "updates.example.org"
@@ -160,6 +161,7 @@ def test_a_rule_allows_the_addresses_of_its_names_and_nothing_else(stack, resolv
     stack.cli("status")
 
 
+@pytest.mark.userspace_only
 def test_only_the_chain_of_the_question_counts(resolver):
     resolver.records[UPDATES] = [
         f"{UPDATES}. 90000 CNAME edge.cdn.test.",
@@ -178,6 +180,7 @@ def test_only_the_chain_of_the_question_counts(resolver):
     assert is_blocked("red1", address_of("other.test"))
 
 
+@pytest.mark.userspace_only
 def test_the_target_of_an_srv_record_counts_as_an_alias(resolver):
     for name in (UPDATES, "other.test"):
         resolver.records[f"_http._tcp.{name}"] = [f"_http._tcp.{name}. 60 SRV 10 1 80 cdn-of-{name}."]
@@ -245,6 +248,7 @@ def test_repeated_lookups_come_from_the_cache_and_none_is_lost(stack, resolver):
     stack.cli("status")
 
 
+@pytest.mark.userspace_only
 def test_forward_listed_refuses_other_names_without_asking(resolver):
     for tcp in (False, True):
         for kind in ("A", "TXT"):
@@ -334,6 +338,7 @@ def test_addresses_survive_restarts_and_are_learned_without_the_daemon(stack, re
     until(lambda: all(reaches("red1", one, seconds=1) for one in addresses), "the keeper has added the flows")
 
 
+@pytest.mark.userspace_only
 def test_the_old_keeper_relays_until_the_new_one_has_loaded(stack, resolver):
     resolver.records[UPDATES] = [f"{UPDATES}. 0 A NEW"]
     old_keeper = keeper_pid()

@@ -30,6 +30,7 @@ from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 from vswitchctl.topology.queries.through_host import exit_device
 
+# The tests that concern only the host's own settings are not repeated on the slow kernel datapath.
 pytestmark = pytest.mark.both_datapaths
 
 WEB6, MAIL6, LAB6 = "2001:db8:1:0:1::11", "2001:db8:2::12", "fd00:2::11"
@@ -251,6 +252,7 @@ def test_the_host_forwards_for_nothing_else(applied):
             until(lambda: ask("web1", FAR4, seconds=1) and ask("web1", FAR6, seconds=1), "forwarding is back")
 
 
+@pytest.mark.userspace_only
 def test_a_default_route_from_router_advertisements_stays(apply):
     advertisement = bytes([134, 0, 0, 0, 64, 0]) + (1800).to_bytes(2) + bytes(8)
 
@@ -348,6 +350,7 @@ def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
         run("sh", "-c", "iptables -P FORWARD ACCEPT; iptables -F FORWARD; ip6tables -F FORWARD")
 
 
+@pytest.mark.userspace_only
 def test_the_ports_and_addresses_of_the_host_are_refused(apply):
     with serving(HOST, port=8080):
         assert "cannot forward tcp port 8080, because the host itself listens on it" in apply()[1]
@@ -380,6 +383,7 @@ def test_the_ports_and_addresses_of_the_host_are_refused(apply):
     assert datagrams_that_arrive("u1", "lab1", LAB6) == set()
 
 
+@pytest.mark.userspace_only
 def test_a_later_server_of_root_keeps_its_port(stack, applied):
     with serving(HOST, port=8080):
         until(lambda: ask(PROVIDER, HOST4, 8080, seconds=1).startswith("host"), "the host has its port")

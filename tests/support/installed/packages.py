@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import shutil
 import subprocess
@@ -21,23 +22,25 @@ GENERATED_DIRECTORIES = ("vswitchctl/page/static", "vswitchctl/page/manual_site"
 """The build itself writes into these directories of the source tree."""
 
 
-def build_package(release: int, directory: Path) -> Path:
-    """Build the package for a Debian release in an empty directory, and return its path."""
+def _build_package(release: int, directory: Path) -> None:
+    """Build the package for a Debian release in an empty directory."""
     builder = ["scripts/package"] if release == native_release() else ["scripts/other-debian", "--package"]
     subprocess.run([*builder, str(directory)], cwd=CHECKOUT, check=True)
-    (package,) = directory.glob("*.deb")
-    return package
 
 
 def prepare_package(release: int) -> Path:
     """Return the package that the tests install. Build it first if the source has changed."""
-    if not _is_current(release):
-        digest = _source_digest()
-        directory = _package_directory(release)
-        if directory.exists():
-            shutil.rmtree(directory)
-        build_package(release, directory)
-        _digest_file(release).write_text(digest)
+    directory = _package_directory(release)
+    directory.parent.mkdir(exist_ok=True)
+    # scripts/try-package and the acceptance tests may ask for the same package at the same time.
+    with directory.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not _is_current(release):
+            digest = _source_digest()
+            if directory.exists():
+                shutil.rmtree(directory)
+            _build_package(release, directory)
+            _digest_file(release).write_text(digest)
     return prepared_package(release)
 
 

@@ -13,7 +13,7 @@ from tests.support.installed.checkout import RELEASES
 from tests.support.installed.diagnostics import describe_host
 from tests.support.installed.disk import Disk
 from tests.support.installed.host import Host
-from tests.support.installed.packages import build_package
+from tests.support.installed.packages import prepare_package
 from tests.support.installed.release_upgrade import try_release_upgrade
 from tests.support.installed.roots import APT_INSTALL, MAKE_BOOTABLE, prepare_bare_root
 
@@ -63,16 +63,15 @@ def try_package(package: Path) -> None:
 
 def main(arguments: list[str]) -> None:
     files = [Path(argument) for argument in arguments if argument != "--release-upgrade"]
-    with tempfile.TemporaryDirectory() as directory:
-        packages = files or (build_package(release, Path(directory, str(release))) for release in RELEASES)
-        if "--release-upgrade" in arguments:
-            by_release = {release_of(package): package for package in packages}
-            if by_release.keys() != {12, 13}:
-                raise RuntimeError("--release-upgrade needs one package for Debian 12 and one for Debian 13")
-            try_release_upgrade(by_release[12], by_release[13])
-        else:
-            for package in packages:
-                try_package(package)
+    packages = files or map(prepare_package, RELEASES)
+    if "--release-upgrade" in arguments:
+        by_release = {release_of(package): package for package in packages}
+        if by_release.keys() != {12, 13}:
+            raise RuntimeError("--release-upgrade needs one package for Debian 12 and one for Debian 13")
+        try_release_upgrade(by_release[12], by_release[13])
+    else:
+        for package in packages:
+            try_package(package)
 
 
 if __name__ == "__main__":
