@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 from tests.support.promises.promise_list import read_releases
 from vswitchctl import __version__
 from vswitchctl.errors import Conflict
-from vswitchctl.model.document.releases import Release, parse_version
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning import older_hosts
@@ -27,7 +27,7 @@ def test_this_release_follows_the_recorded_ones():
 
 
 def test_a_refusal_names_the_newest_release_that_the_keys_need(monkeypatch):
-    needed = {Release("0.9.0"): ["older_key"], Release("0.10.0"): ["newer_key"]}
+    needed = {"0.9.0": ["older_key"], "0.10.0": ["newer_key"]}
     monkeypatch.setattr(older_hosts, "required_releases", lambda _: needed)
     with pytest.raises(Conflict, match=r"'newer_key': 0\.8\.0, 0\.9\.0;"):
         older_hosts.refuse_new_keys(Topology(name="t"), HOSTS)

@@ -46,9 +46,9 @@ def main(version: str) -> int:
     exit_code = 0
     for name, stored in topologies.items():
         for release, keys in required_releases(stored.declared).items():
-            if parse_version(release.version) > parse_version(version):
+            if parse_version(release) > parse_version(version):
                 error_line(
-                    f"topology '{name}' needs vswitchctl {release.version} or later because of these keys: "
+                    f"topology '{name}' needs vswitchctl {release} or later because of these keys: "
                     f"{', '.join(sorted(keys))}; remove the keys before you downgrade to {version}"
                 )
                 exit_code = EXIT_REFUSED

@@ -29,14 +29,12 @@ def refuse_new_keys(
     if not releases:
         return
     # Name the newest required release, so that one upgrade solves the problem.
-    release = max(releases, key=lambda release: parse_version(release.version))
-    older = [
-        name for name, host in hosts.items() if parse_version(host.version) < parse_version(release.version)
-    ]
+    release = max(releases, key=parse_version)
+    older = [name for name, host in hosts.items() if parse_version(host.version) < parse_version(release)]
     if older:
         keys = ", ".join(f"'{name}'" for name in sorted(releases[release]))
         raise Conflict(
             f"the vswitchctl release on these hosts is too old to read {keys}: {list_some(sorted(older))}",
-            f"upgrade these hosts to vswitchctl {release.version} or later, and then apply the change again. "
+            f"upgrade these hosts to vswitchctl {release} or later, and then apply the change again. "
             "If a host no longer exists, remove it with 'vswitchctl host forget HOST'",
         )

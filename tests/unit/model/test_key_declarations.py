@@ -46,13 +46,13 @@ def keys_without_release(root: Model, record: str) -> Iterator[str]:
     promises, models = promises_up_to(record), [root]
     for model in models:
         kind = declared_keys(model).get("kind")
-        if kind and kind.options.since and parse_version(kind.options.since.version) > RECORDS[record]:
+        if kind and kind.options.since and parse_version(kind.options.since) > RECORDS[record]:
             continue
         for name, declared in declared_keys(model).items():
             since = None if declared.options.since_if else declared.options.since
             if Promise("file", model.__name__, f"key {name}") in promises:
                 models += declared.models
-            elif since is None or parse_version(since.version) <= RECORDS[record]:
+            elif since is None or parse_version(since) <= RECORDS[record]:
                 yield f"{model.__name__}.{name}"
 
 
@@ -71,7 +71,7 @@ def test_this_release_supports_all_its_keys() -> None:
     for model in nested_models(Topology):
         for name, declared in declared_keys(model).items():
             if release := declared.options.since:
-                assert parse_version(release.version) <= parse_version(__version__), name
+                assert parse_version(release) <= parse_version(__version__), name
 
 
 def test_every_key_of_a_port_group_is_a_key_of_an_interface() -> None:
@@ -81,9 +81,7 @@ def test_every_key_of_a_port_group_is_a_key_of_an_interface() -> None:
 def test_a_new_key_counts_only_if_it_differs_from_its_default() -> None:
     interface = FutureInterface(network="web", mirror_to=[], delay=5)
     assert interface.model_dump().keys() & {"mirror_to", "delay"} == {"delay"}
-    assert {release.version: keys for release, keys in required_releases(interface).items()} == {
-        "9.1.0": {"delay"}
-    }
+    assert required_releases(interface) == {"9.1.0": {"delay"}}
 
 
 def test_the_range_of_a_number_is_described() -> None:

@@ -121,4 +121,4 @@ def test_removing_the_last_working_link_is_a_cut():
 
 def test_only_a_numbered_link_needs_the_new_release():
     assert not required_releases(load(SINGLE))
-    assert [release.version for release in required_releases(load(DOUBLE))] == ["0.10.0"]
+    assert list(required_releases(load(DOUBLE))) == ["0.10.0"]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_model, model_validator
 
-from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.dns_names import DnsName
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
@@ -159,7 +159,7 @@ class Peer(BaseModel):
     )
     interface: str | None = key(
         None,
-        since=releases.JOINED_VMS,
+        since="0.3.0",
         since_if=names_joined_vm,
         description=(
             "The interface that the ACL rule matches. Write 'node:interface', or NETWORK/DOMAIN for a "
@@ -168,7 +168,8 @@ class Peer(BaseModel):
     )
     portgroup: str | None = key(
         None,
-        since=releases.JOINED_VMS,
+        since="0.3.0",
+        exclude_if=None,
         description="The port group whose NICs the ACL rule matches. Write the port group as NETWORK/NAME.",
     )
     dns: Annotated[tuple[DnsName, ...], ONE_OR_MANY] | None = key(
@@ -394,7 +395,7 @@ class Group(Entity):
 
     members: Annotated[tuple[EndText, ...], ONE_OR_MANY] = key(
         (),
-        since=releases.JOINED_VMS,
+        since="0.3.0",
         since_if=names_joined_vm,
         description=(
             "The interfaces in the group, each as 'node:interface', or as NETWORK/DOMAIN for a VM that "

@@ -14,7 +14,6 @@ from typing import Any, Literal, get_args, get_origin
 from pydantic import BaseModel, Field
 from pydantic.fields import FieldInfo
 
-from vswitchctl.model.document.releases import Release
 from vswitchctl.model.document.spellings import ONE_OR_MANY
 
 Model = type[BaseModel]
@@ -35,7 +34,7 @@ class Quantity:
 class KeyOptions:
     """vswitchctl's own metadata for a key of the topology file, such as examples and JSON Schema."""
 
-    since: Release | None = None
+    since: str | None = None
     since_if: Callable[[Any], bool] | None = None
     refers_to_endpoint: bool = False
     accepts_boolean: bool = False
@@ -47,7 +46,7 @@ class KeyOptions:
 def key(
     default: Any = ...,
     *,
-    since: str | Release | None = None,
+    since: str | None = None,
     since_if: Callable[[Any], bool] | None = None,
     refers_to_endpoint: bool = False,
     accepts_boolean: bool = False,
@@ -71,17 +70,17 @@ def key(
         examples: The examples for editors and for the reference page.
         placeholder: The value that an error message suggests if a required key is missing.
         **field_arguments: The arguments for pydantic's `Field`, such as `description`, `ge` and `le`.
+            With `exclude_if=None`, documents list a key that has `since` even while it is unused.
     """
-    release = Release(since) if isinstance(since, str) else since
     is_optional = default is not ... or "default_factory" in field_arguments
-    if release is not None and release.needed_to_read and since_if is None and is_optional:
+    if since is not None and since_if is None and is_optional:
         # Omit unused new keys when saving a topology, so that older daemons can still read it.
         unused = field_arguments["default_factory"]() if "default_factory" in field_arguments else default
-        field_arguments["exclude_if"] = lambda value: value == unused
+        field_arguments.setdefault("exclude_if", lambda value: value == unused)
     field: Any = Field(default, **field_arguments)
     field.metadata.append(
         KeyOptions(
-            since=release,
+            since=since,
             since_if=since_if,
             refers_to_endpoint=refers_to_endpoint,
             accepts_boolean=accepts_boolean,

@@ -10,7 +10,7 @@ from pydantic import (
     model_validator,
 )
 
-from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import ClientDhcp
@@ -138,7 +138,8 @@ class PortGroup(NicSettings):
     )
     allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = key(
         (),
-        since=releases.JOINED_VMS,
+        since="0.3.0",
+        exclude_if=None,
         description=(
             "Additional source MAC addresses and IP addresses that each NIC in the port group may use. "
             "Default: none."
@@ -146,7 +147,7 @@ class PortGroup(NicSettings):
     )
     dhcp: ClientDhcp | None = key(
         None,
-        since=releases.DHCP_LEASES,
+        since="0.4.0",
         description=(
             "Additional DHCP settings for each NIC in the port group, such as the lease time. Default: the "
             "DHCP settings of the network."

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import StrictBool
 
-from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
@@ -96,7 +96,8 @@ class Router(Entity):
     )
     outside: Name | None = key(
         None,
-        since=releases.NAT,
+        since="0.2.0",
+        exclude_if=None,
         description=(
             "The name of the network on the outside of the router's NAT. Several routers can share an "
             "outside network. Default: no NAT."
@@ -113,7 +114,7 @@ class Router(Entity):
     )
     floating: dict[OuterAddress, EndText] = key(
         default_factory=dict,
-        since=releases.JOINED_VMS,
+        since="0.3.0",
         since_if=names_joined_vm,
         schema={"type": "object", "propertyNames": patterns.IPV4, "additionalProperties": patterns.TEXT},
         examples=[{"198.51.100.11": "web1"}],

@@ -10,23 +10,22 @@ from typing import Any, Literal
 from pydantic import BaseModel
 
 from vswitchctl.model.document.declaration import DeclaredKey, Model, declared_keys
-from vswitchctl.model.document.releases import Release
 
 KeyPath = tuple[str | int, ...]
 
 
-def required_releases(part: object) -> dict[Release, set[str]]:
+def required_releases(part: object) -> dict[str, set[str]]:
     """Find the vswitchctl releases that a topology, or a section of it, requires.
 
     The result maps each release to the YAML keys that require it.
     """
-    releases: dict[Release, set[str]] = {}
+    releases: dict[str, set[str]] = {}
     for release, name in _find_releases(_flatten([part])):
         releases.setdefault(release, set()).add(name)
     return releases
 
 
-def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
+def _find_releases(entities: list[Any]) -> Iterator[tuple[str, str]]:
     """Yield (release, YAML key) for each key in use that requires a minimum vswitchctl release.
 
     For speed, all objects of the same type are checked together.
@@ -39,7 +38,7 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
             yield from _find_releases_of_key(declared, instances)
 
 
-def _find_releases_of_key(declared: DeclaredKey, instances: list[Any]) -> Iterator[tuple[Release, str]]:
+def _find_releases_of_key(declared: DeclaredKey, instances: list[Any]) -> Iterator[tuple[str, str]]:
     """Yield (release, YAML key) for one key of the given objects, and for the keys nested in it."""
     default = declared.default
     options = declared.options

@@ -24,7 +24,7 @@ nodes:
 def test_names_are_stored_as_dns_compares_them():
     topology = load_text(FILE.replace(NAMES, '[" Updates.Example.ORG. ", "*.EXAMPLE.net."]')).require()
     assert topology == load_text(FILE).require()
-    assert "0.9.0" in [release.version for release in required_releases(topology)]
+    assert "0.9.0" in required_releases(topology)
 
 
 def test_the_number_of_a_name_never_changes():

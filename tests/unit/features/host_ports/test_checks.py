@@ -52,7 +52,7 @@ def test_a_host_port_is_no_nat_target(nat):
 
 
 def test_older_hosts_must_be_upgraded_first():
-    assert "0.9.0" in {release.version for release in required_releases(load(PORT).require())}
+    assert "0.9.0" in required_releases(load(PORT).require())
 
 
 @pytest.mark.parametrize(

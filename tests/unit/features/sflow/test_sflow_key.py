@@ -69,7 +69,7 @@ def test_a_remote_switch_gets_a_warning_instead_of_sflow() -> None:
 
 
 def test_older_releases_and_tenants_do_not_get_the_key() -> None:
-    assert [release.version for release in required_releases(sampled())] == ["0.8.0"]
+    assert list(required_releases(sampled())) == ["0.8.0"]
     assert "sflow" not in Topology(name="site").model_dump()
     assert extract_tenant_part(sampled(more="tenants: {red: {}}"), "red").document.sflow is None
 

@@ -35,7 +35,7 @@ def test_the_names_and_addresses_never_change():
         "exit-f93083ff",
         ["198.19.86.101/30", "fd76:7377:6974:d599::1/64"],
     )
-    assert "0.9.0" in [release.version for release in required_releases(topology)]
+    assert "0.9.0" in required_releases(topology)
 
 
 def test_the_stored_form_loads_as_the_same_topology():
@@ -55,7 +55,7 @@ def test_a_further_way_is_stored_and_needs_the_release_that_opens_it(text):
     topology = load_text(text).require()
     stored = json.dumps(topology.model_dump(mode="json", by_alias=True, exclude_defaults=True))
     assert load_text(stored, "json").require() == topology
-    assert "0.10.0" in [release.version for release in required_releases(topology)]
+    assert "0.10.0" in required_releases(topology)
 
 
 def test_a_router_without_ipv6_leaves_the_ipv6_of_the_host_alone():
