@@ -11,8 +11,8 @@ import pytest
 
 from tests.support.samples.observed_nics import ovs
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.host_filters import HostFilters
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
 from vswitchctl.drivers.netlink.parse import TAP, Link
 from vswitchctl.drivers.netlink.reader import Assembler

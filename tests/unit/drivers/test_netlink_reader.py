@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 from pyroute2.netlink import rtnl
 
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.link_events import is_relevant_event
 from vswitchctl.drivers.netlink.message import IFLA, LO_INDEX, address, attribute, route
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.drivers.netlink.reader import Assembler, LocatedLink, are_peers
 from vswitchctl.model.state.resources import ROOT, NamespaceSpec, Owner, RouteSpec, VethEnd, VethSpec

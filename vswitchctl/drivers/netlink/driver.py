@@ -18,7 +18,6 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.device_usage import device_uses
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
-from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
 from vswitchctl.drivers.netlink.ingress_filter import (
     FILTER_EVENTS,
@@ -27,6 +26,7 @@ from vswitchctl.drivers.netlink.ingress_filter import (
 from vswitchctl.drivers.netlink.inner_marks import find_external_node
 from vswitchctl.drivers.netlink.link_events import is_relevant_event, outdates_cache
 from vswitchctl.drivers.netlink.message import get_nsid
+from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
 from vswitchctl.drivers.netlink.parse import parse_ingress_index, parse_link_header, parse_nsid
 from vswitchctl.drivers.netlink.qdiscs import link_speeds, root_qdiscs
 from vswitchctl.drivers.netlink.reader import Assembler, read_contents, read_links

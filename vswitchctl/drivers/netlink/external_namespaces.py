@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.host import HostNamespaces
+from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import OWN_NAMESPACE, parse_alias

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.ingress_filter import IngressFilters, read_filters
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.model.state.host_protection import (

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner

@@ -6,8 +6,8 @@ import socket
 
 from pyroute2.netlink import rtnl
 
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.message import LO_INDEX, RT_SCOPE_UNIVERSE
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.parse import (
     TAP,
     Address,

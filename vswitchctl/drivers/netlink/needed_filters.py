@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.message import EXIT
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.own_addresses import own_addresses_program
 from vswitchctl.drivers.netlink.parse import TAP, Link
 from vswitchctl.model.entity_id import Section

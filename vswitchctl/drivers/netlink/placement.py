@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from vswitchctl.drivers.netlink.host import HostNamespaces
+from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
 from vswitchctl.drivers.netlink.reader import LocatedLink, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import refused
 from vswitchctl.model.state.changes import Change, Kind

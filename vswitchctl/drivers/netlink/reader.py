@@ -12,9 +12,9 @@ from pyroute2.netlink import rtnl
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.inner_marks import without_false_tag
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, get_link
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.parse import (
     TAP,
     Address,

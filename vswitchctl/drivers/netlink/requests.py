@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.drivers.netlink import message
-from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
+from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
 from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.model.state.changes import Change, Failure
 

@@ -21,7 +21,7 @@ from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plug
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.external_namespaces import NOT_EXTERNAL, enter_external
-from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
 from vswitchctl.drivers.netlink.own_addresses import own_addresses_program

@@ -1,9 +1,10 @@
-"""Data classes for the netlink driver's open sockets and its cache of each network namespace."""
+"""The netlink driver's cache of what each network namespace contains, and its sockets to the namespaces."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import count
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
@@ -13,6 +14,8 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, parse_alias
 from vswitchctl.runtime.differences import replaced_keys
 
+_DUMP_IDS = count()
+
 
 @dataclass(frozen=True, slots=True)
 class Contents:
@@ -21,8 +24,8 @@ class Contents:
     - `addresses` has the IP addresses that vswitchctl added, by ifindex.
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
-    - `dump` identifies the last reading of the whole namespace. Since then, only the devices of VMs may have
-      been read again.
+    - `dump_id` is new after each netlink dump, which reads the whole namespace. A copy in which only the
+      devices of VMs were read again has the same ID.
     - `global_addresses` has the root namespace's global IP addresses that are not on a host port.
     - `added_addresses` is the subset of `global_addresses` that vswitchctl added.
     - `owner` is the object, such as a node, for which this daemon has created the namespace.
@@ -36,7 +39,7 @@ class Contents:
     nsid: int | None = None
     by_index: dict[int, Link] = field(default_factory=dict)
     forwarding: bool = False
-    dump: object = field(default_factory=object, compare=False)
+    dump_id: int = field(default_factory=_DUMP_IDS.__next__, compare=False)
     global_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     added_addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     root: bool = False
@@ -49,7 +52,7 @@ class Contents:
 
     def links_read_since(self, before: Contents) -> list[Link] | None:
         """Return the old and new versions of the devices that were read again, or None after a new dump."""
-        if self.dump is not before.dump:
+        if self.dump_id != before.dump_id:
             return None
         links = []
         for index in replaced_keys(before.by_index, self.by_index):
