@@ -9,7 +9,7 @@ import yaml
 
 from tests.support.assertions.brute_force import BruteForce
 from tests.support.assertions.generator import Generator
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.load import load_text
 
 ASSERTIONS_OF_EACH_KIND = 5

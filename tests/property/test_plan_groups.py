@@ -9,9 +9,9 @@ import pytest
 
 from tests.support.assertions.generator import Generator as VmGenerator
 from tests.support.differential.generator import Generator, is_valid, load
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.traffic.difference import Comparison, Difference
+from vswitchctl.reachability.work import Work
 
 
 def list_differences(old: Topology, new: Topology, *, compares_all: bool) -> set[tuple]:

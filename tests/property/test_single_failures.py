@@ -13,9 +13,6 @@ from typing import Any
 import networkx as nx
 import pytest
 
-from vswitchctl.diagnostics.verification.assertions.connections import is_linked
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.failures.comparison import Comparison
 from vswitchctl.diagnostics.verification.failures.elements import list_ambiguously_routed
 from vswitchctl.diagnostics.verification.failures.weak_points import find_weak_points
@@ -23,6 +20,9 @@ from vswitchctl.features.lan.failover_order import lan_gateways
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name
+from vswitchctl.reachability.connections import is_linked
+from vswitchctl.reachability.parties import Party, Site
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology import load_text
 from vswitchctl.topology.graph.paths import build_network_graph, forwarding, pair, wires
 from vswitchctl.topology.validate import issues

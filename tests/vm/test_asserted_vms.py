@@ -15,7 +15,7 @@ from tests.support.soak.sockets import listening_socket
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.nics import nics
 from tests.support.waiting import until
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.load import load_text
 
 VMS = {"vm1": ("web", "other", "52:54:00:aa:00:01"), "stranger": ("db", "default", "52:54:00:aa:00:02")}

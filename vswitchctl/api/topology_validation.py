@@ -9,7 +9,6 @@ from functools import partial
 
 from vswitchctl.api.host import Host
 from vswitchctl.compiler.flow_limits import limit_errors
-from vswitchctl.diagnostics.verification.assertions.check import assertion_errors
 from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.features.acl.flow_budget import acl_costs, check_acl_costs
 from vswitchctl.model.state.intent import Stored
@@ -17,6 +16,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import AclCostView, DocumentFindingView, Draft, ValidationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.requests import DocumentRequest
+from vswitchctl.reachability.check import assertion_errors
 from vswitchctl.topology.loading.marked_data import Path, Place, place_of_source
 from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.notes import policy_notes

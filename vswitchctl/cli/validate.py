@@ -84,7 +84,7 @@ def _summary(topology: Topology) -> str:
 def _assertion_errors(document: Document) -> tuple[Finding, ...]:
     if document.topology is None or document.topology.expect is None:
         return ()
-    from vswitchctl.diagnostics.verification.assertions.check import assertion_errors
+    from vswitchctl.reachability.check import assertion_errors
 
     return assertion_errors(document.topology, document.sources)
 

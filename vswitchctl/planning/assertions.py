@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from vswitchctl.diagnostics.verification.assertions.check import (
+from vswitchctl.model.document.assertions import ASSERTION_KINDS, Selector
+from vswitchctl.model.document.topology import Expect, PlacedAssertion, list_assertions
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.check import (
     INVALID_TOPOLOGY,
     assertion_issue,
     decide_assertions,
     decide_stored_assertions,
 )
-from vswitchctl.model.document.assertions import ASSERTION_KINDS, Selector
-from vswitchctl.model.document.topology import Expect, PlacedAssertion, list_assertions
-from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Topology
 from vswitchctl.topology.checks.assertions import check_assertion_names
 from vswitchctl.topology.checks.subject import Issue, Subject
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.work import TooMuchWork, Work
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.planning.traffic.summary import has_errors
+from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.graph.splits import networks_split_by_change
 from vswitchctl.topology.object_reuse import shares_layout

@@ -24,12 +24,12 @@ from tests.support.differential.layout import (
 )
 from tests.support.differential.packets import Fates, Probed, list_ports
 from tests.support.differential.tally import Tally
-from vswitchctl.diagnostics.verification.assertions.always import check_always
-from vswitchctl.diagnostics.verification.assertions.never import check_never
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.services import asserted_services
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.document.assertions import Assertion
+from vswitchctl.reachability.always import check_always
+from vswitchctl.reachability.never import check_never
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.services import asserted_services
+from vswitchctl.reachability.work import Work
 
 _CHECKS = {"never": check_never, "always": check_always}
 

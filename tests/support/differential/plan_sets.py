@@ -24,12 +24,12 @@ from tests.support.differential.layout import (
 )
 from tests.support.differential.packets import Fates, Packet, list_packets
 from tests.support.differential.tally import Tally
-from vswitchctl.diagnostics.verification.assertions.addresses import parse_address
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import WHOLE, services
 from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.groups import AddressKind, Group
 from vswitchctl.planning.traffic.summary import summarize_traffic
+from vswitchctl.reachability.addresses import parse_address
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import WHOLE, services
 
 _MISTAKES = ("invents", "misses")
 

@@ -28,9 +28,9 @@ from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, link_local
 from tests.support.isolation.probes import IPV4_BROADCAST, own_tags
 from tests.support.traffic.frames import BROADCAST
 from tests.support.waiting import PATIENCE
-from vswitchctl.diagnostics.verification.assertions.addresses import address_text
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
-from vswitchctl.diagnostics.verification.assertions.outcome import Example, Outcome
+from vswitchctl.reachability.addresses import address_text
+from vswitchctl.reachability.check import decide_assertions
+from vswitchctl.reachability.outcome import Example, Outcome
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load_text
 

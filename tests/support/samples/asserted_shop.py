@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.diagnostics.verification.assertions.check import assertion_errors
+from vswitchctl.reachability.check import assertion_errors
 from vswitchctl.topology.load import load_text
 
 SHOP = """\

@@ -16,7 +16,6 @@ from tests.support.samples.asserted_shop import (
     edited,
 )
 from tests.support.samples.prepared import basis_of, errors_of, prepared
-from vswitchctl.diagnostics.verification.assertions import check
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import to_part
@@ -28,6 +27,7 @@ from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.prepare import prepare
 from vswitchctl.planning.requests import DocumentRequest, NodeRequest, PolicyRequest
+from vswitchctl.reachability import check
 from vswitchctl.topology import dump_graphml, dump_json, dump_node_link, dump_yaml, load_text
 
 OPEN = ("from: {network: app}, protocol", "protocol")

@@ -8,12 +8,12 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.samples.changed_shop import stored
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.cli.plan_text import traffic_lines
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView, PlanView
 from vswitchctl.planning.declared.view import declared_plan, with_declared_plan
 from vswitchctl.planning.traffic import summary
 from vswitchctl.planning.traffic.words import with_way
+from vswitchctl.reachability.check import decide_assertions
 
 SITE = """\
 name: t

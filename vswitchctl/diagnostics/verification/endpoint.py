@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.parties import Party
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import Station
+from vswitchctl.reachability.parties import Party
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.stations import Station
 
 
 class Endpoint(NamedTuple):

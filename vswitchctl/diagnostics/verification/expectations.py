@@ -8,13 +8,6 @@ from functools import cached_property, lru_cache
 from itertools import product
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, single_addresses
-from vswitchctl.diagnostics.verification.assertions.filters import Remote
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, count_pairs
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.routers import Entrance, router_models
-from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE, services
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.predictions import Pair
 from vswitchctl.diagnostics.verification.reasons import Verdict
@@ -22,6 +15,13 @@ from vswitchctl.errors import NotFound
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import VERSIONS, single_addresses
+from vswitchctl.reachability.filters import Remote
+from vswitchctl.reachability.parties import Party, Site, count_pairs
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.routers import Entrance, router_models
+from vswitchctl.reachability.services import EVERY_SERVICE, services
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, Traffic, list_traffic_classes

@@ -11,8 +11,6 @@ from typing import Literal, NamedTuple
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.diagnostics.verification.assertions.connections import is_linked
-from vswitchctl.diagnostics.verification.assertions.passages import passages
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.document.nodes import only_network
@@ -20,6 +18,8 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.reachability.connections import is_linked
+from vswitchctl.reachability.passages import passages
 from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
 from vswitchctl.topology.queries.routing import networks_of, router_of
 from vswitchctl.topology.queries.sflow import find_collecting_endpoints

@@ -6,34 +6,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
-    EVERY_ADDRESS,
-    VERSIONS,
-    address_text,
-    range_text,
-    single_addresses,
-    subnets,
-)
-from vswitchctl.diagnostics.verification.assertions.outside import EXAMPLES, exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
-from vswitchctl.diagnostics.verification.assertions.passages import passages
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.routers import RouterModel, router_models
-from vswitchctl.diagnostics.verification.assertions.services import (
-    EVERYDAY,
-    EXEMPT_ON_LINK,
-    PINGS,
-    WHOLE,
-    Packet,
-    services,
-)
-from vswitchctl.diagnostics.verification.assertions.stations import (
-    Port,
-    Station,
-    declared_addresses,
-    joining_addresses,
-)
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.predictions import USABLE_SOURCES, choose_host
@@ -43,6 +15,34 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.plan import OutsideView
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    VERSIONS,
+    address_text,
+    range_text,
+    single_addresses,
+    subnets,
+)
+from vswitchctl.reachability.outside import EXAMPLES, exit_only_addresses
+from vswitchctl.reachability.parties import Party, Site
+from vswitchctl.reachability.passages import passages
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.routers import RouterModel, router_models
+from vswitchctl.reachability.services import (
+    EVERYDAY,
+    EXEMPT_ON_LINK,
+    PINGS,
+    WHOLE,
+    Packet,
+    services,
+)
+from vswitchctl.reachability.stations import (
+    Port,
+    Station,
+    declared_addresses,
+    joining_addresses,
+)
+from vswitchctl.reachability.ways import Way
 from vswitchctl.topology.queries.nat import inner_address
 from vswitchctl.topology.queries.routing import routes_to_outside
 from vswitchctl.topology.queries.through_host import INTERNET, UNIQUE_LOCAL

@@ -9,9 +9,6 @@ from vswitchctl.diagnostics.tracing.conntrack_entries import Connection
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.first_hop import BROADCAST, next_mac
 from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, address_text
-from vswitchctl.diagnostics.verification.assertions.services import Packet as Service
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.nat_paths import NatPath
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why
@@ -20,6 +17,9 @@ from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, SCTP, TCP, UDP
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.pipeline.client_shares import address_share, count_shares, port_offset
+from vswitchctl.reachability.addresses import VERSIONS, address_text
+from vswitchctl.reachability.services import Packet as Service
+from vswitchctl.reachability.ways import Way
 from vswitchctl.topology.queries.nat import target
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import ECHO, SOURCE_PORT, Traffic

@@ -7,13 +7,16 @@ from functools import cache, cached_property
 from itertools import product
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
+from vswitchctl.diagnostics.verification.reasons import Verdict, Why
+from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.addresses import (
     ROUTABLE,
     VERSIONS,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.connections import (
+from vswitchctl.reachability.boxes import Box
+from vswitchctl.reachability.connections import (
     Checkpoint,
     Course,
     Drop,
@@ -21,21 +24,18 @@ from vswitchctl.diagnostics.verification.assertions.connections import (
     is_linked,
     usable_courses,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Filter, Remote
-from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.reachability.filters import Filter, Remote
+from vswitchctl.reachability.passages import as_destinations, as_sources
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
     DHCP_REPLIES,
     OF_VERSION,
     PINGS,
     WHOLE,
     services,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import joining_addresses
-from vswitchctl.diagnostics.verification.assertions.ways import Way
-from vswitchctl.diagnostics.verification.endpoint import Endpoint
-from vswitchctl.diagnostics.verification.reasons import Verdict, Why
-from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.stations import joining_addresses
+from vswitchctl.reachability.ways import Way
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import Traffic
 from vswitchctl.topology.queries.traffic_classes import Way as Addressing

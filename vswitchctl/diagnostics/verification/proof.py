@@ -27,9 +27,6 @@ from vswitchctl.diagnostics.tracing.path import TraceCutOff, Walker, reply_state
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge, describe_unfollowed
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.diagnostics.verification.assertions.check import stored_assertion_views
-from vswitchctl.diagnostics.verification.assertions.routers import router_models
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.diagnostics.verification.assumptions import assumptions
 from vswitchctl.diagnostics.verification.batches import Batches, TraceGenerator
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
@@ -84,6 +81,9 @@ from vswitchctl.model.views.verify import (
     VerifyRequest,
     VerifyView,
 )
+from vswitchctl.reachability.check import stored_assertion_views
+from vswitchctl.reachability.routers import router_models
+from vswitchctl.reachability.ways import Way
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.text.plurals import counted

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from vswitchctl.model.entity_id import Section, split_entity
 
 if TYPE_CHECKING:
-    from vswitchctl.diagnostics.verification.assertions.filters import Entry
     from vswitchctl.diagnostics.verification.endpoint import Endpoint
+    from vswitchctl.reachability.filters import Entry
 
 
 class Why(StrEnum):

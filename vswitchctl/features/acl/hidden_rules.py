@@ -13,21 +13,21 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.document.acl import Peer
+from vswitchctl.model.identifiers import split_portgroup
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     LINK_LOCAL,
     single_addresses,
     subnets,
     version_of,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Policy
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION
-from vswitchctl.diagnostics.verification.assertions.stations import Label, Port, Station, interface_label
-from vswitchctl.diagnostics.verification.assertions.work import TooMuchWork, Work
-from vswitchctl.model.document.acl import Peer
-from vswitchctl.model.identifiers import split_portgroup
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.filters import Entry, Filter, Policy
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import OF_VERSION
+from vswitchctl.reachability.stations import Label, Port, Station, interface_label
+from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
 
 MAX_PEERS: Final = 20_000

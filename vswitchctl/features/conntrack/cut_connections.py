@@ -10,9 +10,6 @@ from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import parse_address
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
@@ -24,6 +21,9 @@ from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
 from vswitchctl.model.state.intent import Stored, zone_entity
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.planning.rewiring import Rewiring
+from vswitchctl.reachability.addresses import parse_address
+from vswitchctl.reachability.check import decide_assertions
+from vswitchctl.reachability.ranges import NOTHING
 from vswitchctl.topology.queries.number_holders import holder_of
 
 FIRST_CLIENT_PORT: Final = 32768

@@ -16,8 +16,6 @@ from functools import cache, partial
 from itertools import groupby
 from operator import attrgetter
 
-from vswitchctl.diagnostics.verification.assertions.addresses import parse_address, subnets, version_of
-from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -32,6 +30,8 @@ from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology
+from vswitchctl.reachability.addresses import parse_address, subnets, version_of
+from vswitchctl.reachability.rulings import Rulings
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.verification.assertions.addresses import subnets
-from vswitchctl.diagnostics.verification.assertions.attachments import DETACHED, list_attachments
-from vswitchctl.diagnostics.verification.assertions.outside import guarded_addresses, uplinks
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import declared_addresses
 from vswitchctl.model.topology import Namespace, Router, Topology
 from vswitchctl.planning.rewiring import Rewiring
+from vswitchctl.reachability.addresses import subnets
+from vswitchctl.reachability.attachments import DETACHED, list_attachments
+from vswitchctl.reachability.outside import guarded_addresses, uplinks
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.stations import declared_addresses
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.routing import networks_of, routed_subnets, router_of
 from vswitchctl.topology.queries.through_host import find_exits

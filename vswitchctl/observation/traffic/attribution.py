@@ -7,7 +7,6 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import Any, Final, Literal, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.rulings import Rulings
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.identifiers import split_end
@@ -19,6 +18,7 @@ from vswitchctl.model.views.connections import ConnectionView
 from vswitchctl.model.views.trace import DroppedPacket
 from vswitchctl.model.views.traffic import ObservedTraffic
 from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO
+from vswitchctl.reachability.rulings import Rulings
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import ECHO
 

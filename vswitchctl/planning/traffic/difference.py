@@ -7,23 +7,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, subnets
-from vswitchctl.diagnostics.verification.assertions.boxes import Box, merge, subtract
-from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.traffic.grouping import list_groups
+from vswitchctl.planning.traffic.groups import AddressKind, Group, GroupState
+from vswitchctl.planning.traffic.reach import Path, Reach, Side, Traffic, find_reach
+from vswitchctl.reachability.addresses import VERSIONS, subnets
+from vswitchctl.reachability.boxes import Box, merge, subtract
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
     Packet,
     in_both_versions,
     services,
     whole_protocols,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import declared_addresses, mentioned_vms
-from vswitchctl.diagnostics.verification.assertions.work import Work
-from vswitchctl.model.topology import Topology
-from vswitchctl.planning.traffic.grouping import list_groups
-from vswitchctl.planning.traffic.groups import AddressKind, Group, GroupState
-from vswitchctl.planning.traffic.reach import Path, Reach, Side, Traffic, find_reach
+from vswitchctl.reachability.stations import declared_addresses, mentioned_vms
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.routing import router_of
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import FILTERED
 from vswitchctl.planning.traffic.groups import Group, GroupState
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import FILTERED
 from vswitchctl.topology.queries.dns_names import names_by_acl
 
 

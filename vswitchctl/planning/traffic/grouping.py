@@ -13,21 +13,21 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS
-from vswitchctl.diagnostics.verification.assertions.attachments import Attachment, find_attachment
-from vswitchctl.diagnostics.verification.assertions.filters import Filter
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.routers import (
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.traffic.groups import Group, GroupState, primary_addresses
+from vswitchctl.reachability.addresses import VERSIONS
+from vswitchctl.reachability.attachments import Attachment, find_attachment
+from vswitchctl.reachability.filters import Filter
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.routers import (
     Entrance,
     RouterModel,
     nat_targets,
     router_models,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import Label, Station
-from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.topology import Topology
-from vswitchctl.planning.traffic.groups import Group, GroupState, primary_addresses
+from vswitchctl.reachability.stations import Label, Station
 
 _SIGNED_APART: Final = {"name", "node", "entity", "addresses", "labels", "trunk_labels", "acls"}
 """These fields of a station only name it, or enter the signature through its filters and its addresses."""

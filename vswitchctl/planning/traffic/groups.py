@@ -17,18 +17,18 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     LINK_LOCAL,
     MULTICAST,
     ROUTABLE,
     single_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.attachments import Attachment, find_attachment
-from vswitchctl.diagnostics.verification.assertions.parties import Party
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import FILTERED
-from vswitchctl.diagnostics.verification.assertions.stations import Station
+from vswitchctl.reachability.attachments import Attachment, find_attachment
+from vswitchctl.reachability.parties import Party
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import FILTERED
+from vswitchctl.reachability.stations import Station
 
 FIRST_STATION: Final = EVERY_ADDRESS.edges[-1]
 """The IDs of the stations begin behind the last IPv6 address, so that one set can hold both kinds."""

@@ -7,11 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, range_text
-from vswitchctl.diagnostics.verification.assertions.outcome import Cause
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactLine, ImpactView, OutsideView
 from vswitchctl.planning.traffic.difference import Difference
@@ -21,6 +16,11 @@ from vswitchctl.planning.traffic.reach import find_path, list_ways
 from vswitchctl.planning.traffic.reasons import explain
 from vswitchctl.planning.traffic.summary import TrafficSummary
 from vswitchctl.planning.traffic.words import describe_services, list_services, with_way
+from vswitchctl.reachability.addresses import VERSIONS, range_text
+from vswitchctl.reachability.outcome import Cause
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import OF_VERSION
+from vswitchctl.reachability.ways import Way
 
 MAX_LINES: Final = 20
 

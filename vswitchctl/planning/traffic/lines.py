@@ -6,23 +6,23 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
-    EVERY_ADDRESS,
-    ROUTABLE,
-    VERSIONS,
-    range_text,
-    subnets,
-)
-from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.parties import count_pairs, find_pair
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
 from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference
 from vswitchctl.planning.traffic.groups import AddressKind, Group
 from vswitchctl.planning.traffic.reach import Path, Side
 from vswitchctl.planning.traffic.words import describe_addresses, describe_services, with_way
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    ROUTABLE,
+    VERSIONS,
+    range_text,
+    subnets,
+)
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.parties import count_pairs, find_pair
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.stations import Station
 from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)

@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.connections import is_linked, usable_courses
-from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.passages import passages
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, EVERY_SERVICE, FILTERED
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.planning.traffic.groups import AddressKind, Group, GroupState
+from vswitchctl.reachability.boxes import Box
+from vswitchctl.reachability.connections import is_linked, usable_courses
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.passages import passages
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import DHCP_REPLIES, EVERY_SERVICE, FILTERED
+from vswitchctl.reachability.ways import Way
 
 NON_IP: Final = Ranges.one(EVERY_SERVICE.edges[-1] + 1)
 """The service of the frames that carry neither IP nor ARP. Any rule drops them."""

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.diagnostics.verification.assertions.connections import Course, Drop, find_drops
-from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
-from vswitchctl.diagnostics.verification.assertions.passages import as_destinations, as_sources, passages
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, Packet, choose_service
-from vswitchctl.diagnostics.verification.assertions.stations import Station
-from vswitchctl.diagnostics.verification.assertions.ways import Way
 from vswitchctl.planning.traffic.difference import Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference
 from vswitchctl.planning.traffic.groups import AddressKind, GroupState
 from vswitchctl.planning.traffic.lines import Line
 from vswitchctl.planning.traffic.reach import NON_IP, find_path, list_ways
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.reachability.connections import Course, Drop, find_drops
+from vswitchctl.reachability.outcome import Cause, rule_cause
+from vswitchctl.reachability.passages import as_destinations, as_sources, passages
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
+from vswitchctl.reachability.stations import Station
+from vswitchctl.reachability.ways import Way
 
 _UNFILTERED = Cause("no ACL filters the packet")
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.work import TooMuchWork, Work
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.traffic.difference import Comparison, Difference
 from vswitchctl.planning.traffic.dns_names import NameDifference, list_name_differences
 from vswitchctl.planning.traffic.lines import Line, count_line_steps, list_lines
+from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.validate import validate_submitted
 
 BASE_STEPS: Final = 100_000

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from vswitchctl.diagnostics.verification.assertions.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.planning.declared.difference import COSMETIC_KEYS
 from vswitchctl.planning.declared.values import format_fields
+from vswitchctl.reachability.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
 
 
 def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterator[str]:

@@ -6,9 +6,12 @@ from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import VERSIONS, address_text, version_of
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
+from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
+from vswitchctl.planning.traffic.reach import NON_IP
+from vswitchctl.reachability.addresses import VERSIONS, address_text, version_of
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
     ALL_ICMP,
     DHCP_REPLIES,
     FILTERED,
@@ -19,9 +22,6 @@ from vswitchctl.diagnostics.verification.assertions.services import (
     reassembled,
     services,
 )
-from vswitchctl.model.ip_numbers import ADDRESS_BITS
-from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
-from vswitchctl.planning.traffic.reach import NON_IP
 from vswitchctl.topology.queries.traffic_classes import PORT_MAX
 
 MAX_ITEMS: Final = 6

@@ -1,6 +1,6 @@
 """Check that assertions name existing objects.
 
-Whether an assertion holds is decided in `diagnostics/verification/assertions/`.
+Whether an assertion holds is decided in `reachability/`.
 """
 
 from __future__ import annotations

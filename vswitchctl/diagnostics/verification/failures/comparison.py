@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.failures.elements import Element
 from vswitchctl.diagnostics.verification.failures.losses import CutOff, Loss, Losses, Pairs
 from vswitchctl.diagnostics.verification.failures.masks import EVERYTHING, Mask, Names, union
 from vswitchctl.diagnostics.verification.failures.users import Exit
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.work import Work
 
 
 class Comparison:

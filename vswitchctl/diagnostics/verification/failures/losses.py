@@ -9,12 +9,12 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.failures.elements import Element, list_elements, split_networks
 from vswitchctl.diagnostics.verification.failures.masks import EVERYTHING, Mask, Names, union
 from vswitchctl.diagnostics.verification.failures.splits import Splits
 from vswitchctl.diagnostics.verification.failures.users import Exit, Group, Users
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.work import Work
 
 
 class Pairs(NamedTuple):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.verification.assertions.outside import list_stations, uplinks
-from vswitchctl.diagnostics.verification.assertions.stations import mentioned_vms, stand_ins
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.failures.elements import list_ambiguously_routed
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import remote_switches, tunnel_ends
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, LinuxBridge, Namespace, Topology, Tun, Uplink
+from vswitchctl.reachability.outside import list_stations, uplinks
+from vswitchctl.reachability.stations import mentioned_vms, stand_ins
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.similar_names import list_some

@@ -10,16 +10,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.diagnostics.verification.assertions.outside import list_stations, uplinks
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import Port, Station, mentioned_vms, stand_ins
-from vswitchctl.diagnostics.verification.assertions.ways import Terminal, Ways
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.diagnostics.verification.failures.masks import Mask, Names
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.reachability.outside import list_stations, uplinks
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.stations import Port, Station, mentioned_vms, stand_ins
+from vswitchctl.reachability.ways import Terminal, Ways
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.joining_vms import JoiningBridges

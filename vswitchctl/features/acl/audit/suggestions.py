@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.features.acl.audit.changing_ports import Needs, cover_changing_ports
 from vswitchctl.features.acl.audit.missing_rules import CLIENT_PORTS, CurrentRules, Place, Service
 from vswitchctl.features.acl.audit.peer_names import PeerNames
@@ -19,6 +18,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, AuditRecordView, SuggestedRuleView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pipeline.audit_key import MAX_ENTRIES
+from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.topology.queries.dns_names import closed_subnets, resolves_names
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.vm_references import JoinedInterface

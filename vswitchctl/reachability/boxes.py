@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.work import Work
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.work import Work
 
 
 class Box(NamedTuple):

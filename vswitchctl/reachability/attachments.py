@@ -6,7 +6,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.nodes import only_network
+from vswitchctl.model.document.placement import HOME
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Bridge, Topology
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     VERSIONS,
     longest_matches,
@@ -14,19 +20,13 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     single_addresses,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.outside import uplinks
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import (
+from vswitchctl.reachability.outside import uplinks
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.stations import (
     Station,
     declared_stations,
     joining_addresses,
 )
-from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.document.nodes import only_network
-from vswitchctl.model.document.placement import HOME
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.endpoint_routes import declared_routes
 from vswitchctl.topology.queries.joining_vms import JoiningBridges

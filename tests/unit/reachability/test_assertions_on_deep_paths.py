@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from tests.support.samples.bridge_rows import bridge_row
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
+from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.load import load_text
 
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final, TypeVar
 
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
 from vswitchctl.model.identifiers import split_address, strip_prefix_length
 from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
+from vswitchctl.reachability.ranges import NOTHING, Ranges
 
 T = TypeVar("T")
 

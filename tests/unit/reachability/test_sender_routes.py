@@ -7,9 +7,9 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import first_packet
-from vswitchctl.diagnostics.verification.assertions.check import decide_assertions
 from vswitchctl.model.document.topology import Expect
 from vswitchctl.model.views.trace import TraceRequest
+from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology import load_text
 
 TOPOLOGY = """

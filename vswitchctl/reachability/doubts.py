@@ -10,22 +10,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     parse_address,
     single_addresses,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.connections import Course
-from vswitchctl.diagnostics.verification.assertions.outcome import Outcome
-from vswitchctl.diagnostics.verification.assertions.outside import PUBLIC, declared_subnets, guarded_addresses
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import Port
-from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.boxes import Box
+from vswitchctl.reachability.connections import Course
+from vswitchctl.reachability.outcome import Outcome
+from vswitchctl.reachability.outside import PUBLIC, declared_subnets, guarded_addresses
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.stations import Port
 from vswitchctl.topology.queries.routing import next_hop_network, router_of
 from vswitchctl.topology.queries.through_host import Exit
 

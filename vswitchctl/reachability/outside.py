@@ -10,15 +10,19 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.placement import tunnel_addresses
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     ROUTABLE,
     VERSIONS,
     single_addresses,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.stations import (
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.stations import (
     Label,
     Port,
     Station,
@@ -26,10 +30,6 @@ from vswitchctl.diagnostics.verification.assertions.stations import (
     declared_stations,
     network_labels,
 )
-from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.document.placement import tunnel_addresses
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
 from vswitchctl.topology.queries.routing import next_hop_network, router_of
 from vswitchctl.topology.queries.through_host import find_exits, host_port_addresses
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
 from vswitchctl.model.document.acl import MLD_TYPES, ND_TYPES, UNFOLLOWED
 from vswitchctl.model.document.assertions import Assertion, AssertionKind
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOL_NUMBERS, PROTOCOLS_WITH_PORTS
+from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, PORT_MAX, spans
 
 _FRAGMENTED = 1 << 25

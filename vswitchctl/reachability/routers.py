@@ -6,7 +6,11 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.nat import pool_range
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Router, Topology
+from vswitchctl.reachability.addresses import (
     ROUTABLE,
     VERSIONS,
     longest_matches,
@@ -14,13 +18,9 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     single_addresses,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import OF_VERSION, services
-from vswitchctl.diagnostics.verification.assertions.stations import Label, interface_label
-from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.document.nat import pool_range
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import Router, Topology
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import OF_VERSION, services
+from vswitchctl.reachability.stations import Label, interface_label
 from vswitchctl.topology.queries.nat import forward_address, outer_ranges, split_port, target
 from vswitchctl.topology.queries.routing import (
     next_hop_network,

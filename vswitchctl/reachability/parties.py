@@ -7,28 +7,28 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from functools import cached_property
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, LINK_LOCAL, subnets
-from vswitchctl.diagnostics.verification.assertions.attachments import (
+from vswitchctl.model.document.assertions import Selector
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, LINK_LOCAL, subnets
+from vswitchctl.reachability.attachments import (
     Attachment,
     Routes,
     attachment_of,
     list_attachments,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Filter, Policy, Remote
-from vswitchctl.diagnostics.verification.assertions.outside import OUTSIDE, list_stations
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE
-from vswitchctl.diagnostics.verification.assertions.stations import (
+from vswitchctl.reachability.filters import Filter, Policy, Remote
+from vswitchctl.reachability.outside import OUTSIDE, list_stations
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import EVERY_SERVICE
+from vswitchctl.reachability.stations import (
     Label,
     Station,
     interface_label,
     mentioned_vms,
     stand_ins,
 )
-from vswitchctl.diagnostics.verification.assertions.ways import Terminal, Ways
-from vswitchctl.diagnostics.verification.assertions.work import Work
-from vswitchctl.model.document.assertions import Selector
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.ways import Terminal, Ways
+from vswitchctl.reachability.work import Work
 
 
 class Selection(NamedTuple):

@@ -8,15 +8,6 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
-    EVERY_ADDRESS,
-    MULTICAST,
-    number_of,
-    single_addresses,
-    subnets,
-)
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.topology import list_assertions
@@ -24,6 +15,15 @@ from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology, Vm
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    MULTICAST,
+    number_of,
+    single_addresses,
+    subnets,
+)
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.addresses.pools import blocked_addresses
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.controllers import controlled_ends

@@ -13,13 +13,15 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import chain, product
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.diagnostics.verification.assertions.attachments import attachment_of
-from vswitchctl.diagnostics.verification.assertions.boxes import Box, subtract
-from vswitchctl.diagnostics.verification.assertions.connections import Course, find_drops, usable_courses
-from vswitchctl.diagnostics.verification.assertions.deep_paths import check_depth
-from vswitchctl.diagnostics.verification.assertions.doubts import Doubt, list_doubts
-from vswitchctl.diagnostics.verification.assertions.outcome import (
+from vswitchctl.model.document.assertions import Assertion, Selector
+from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.reachability.attachments import attachment_of
+from vswitchctl.reachability.boxes import Box, subtract
+from vswitchctl.reachability.connections import Course, find_drops, usable_courses
+from vswitchctl.reachability.deep_paths import check_depth
+from vswitchctl.reachability.doubts import Doubt, list_doubts
+from vswitchctl.reachability.outcome import (
     HOLDS,
     NO_PAIR,
     Cause,
@@ -30,22 +32,20 @@ from vswitchctl.diagnostics.verification.assertions.outcome import (
     selects_nothing,
     stand_in_remedy,
 )
-from vswitchctl.diagnostics.verification.assertions.outside import (
+from vswitchctl.reachability.outside import (
     OUTSIDE,
     internet,
     undeclared_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.reachability.parties import Party, Site, find_pair
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
     EVERYDAY,
     OF_VERSION,
     Packet,
     choose_service,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import Label, Station
-from vswitchctl.model.document.assertions import Assertion, Selector
-from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.stations import Label, Station
 
 
 class _Side(NamedTuple):

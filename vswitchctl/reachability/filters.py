@@ -16,19 +16,19 @@ from functools import cached_property, reduce
 from operator import or_
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import EVERY_ADDRESS, subnets
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import EVERY_SERVICE, STATEFUL, WHOLE, services
-from vswitchctl.diagnostics.verification.assertions.stations import (
+from vswitchctl.model.document.acl import Peer, Rule
+from vswitchctl.model.state.dns_rules import covering_patterns
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, subnets
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import EVERY_SERVICE, STATEFUL, WHOLE, services
+from vswitchctl.reachability.stations import (
     Label,
     Station,
     interface_label,
     joining_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.work import Work
-from vswitchctl.model.document.acl import Peer, Rule
-from vswitchctl.model.state.dns_rules import covering_patterns
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_members

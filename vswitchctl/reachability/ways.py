@@ -11,7 +11,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.derived import derived
+from vswitchctl.model.document.nat import Range
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     LINK_LOCAL,
     MULTICAST,
@@ -20,9 +24,9 @@ from vswitchctl.diagnostics.verification.assertions.addresses import (
     VERSIONS,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.outside import exit_only_addresses
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.routers import (
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.routers import (
     Entrance,
     Hop,
     RouterModel,
@@ -30,19 +34,15 @@ from vswitchctl.diagnostics.verification.assertions.routers import (
     nat_targets,
     router_models,
 )
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.reachability.services import (
     OF_VERSION,
     TCP,
     Packet,
     services,
     whole_protocols,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import Label, Port, joining_addresses
-from vswitchctl.diagnostics.verification.assertions.work import Work
-from vswitchctl.model.derived import derived
-from vswitchctl.model.document.nat import Range
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.stations import Label, Port, joining_addresses
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.routing import routed_subnets
 from vswitchctl.topology.queries.through_host import Exit
 

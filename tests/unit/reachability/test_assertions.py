@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.support.samples.asserted_shop import SHOP, WITHOUT_ASSERTIONS, edited, errors_in
-from vswitchctl.diagnostics.verification.assertions import work
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
+from vswitchctl.reachability import work
 from vswitchctl.topology import TopologyBuilder
 from vswitchctl.topology.load import load_text
 

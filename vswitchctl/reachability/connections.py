@@ -7,21 +7,21 @@ from functools import reduce
 from operator import and_
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.attachments import Routes
-from vswitchctl.diagnostics.verification.assertions.boxes import Box
-from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Remote
-from vswitchctl.diagnostics.verification.assertions.outcome import Cause, rule_cause
-from vswitchctl.diagnostics.verification.assertions.parties import Party
-from vswitchctl.diagnostics.verification.assertions.ranges import NOTHING, Ranges
-from vswitchctl.diagnostics.verification.assertions.services import (
+from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.attachments import Routes
+from vswitchctl.reachability.boxes import Box
+from vswitchctl.reachability.filters import Entry, Filter, Remote
+from vswitchctl.reachability.outcome import Cause, rule_cause
+from vswitchctl.reachability.parties import Party
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
     ALL_ICMP,
     TCP,
     reply_services,
     whole_protocols,
 )
-from vswitchctl.diagnostics.verification.assertions.stations import Station
-from vswitchctl.diagnostics.verification.assertions.ways import Way
-from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.stations import Station
+from vswitchctl.reachability.ways import Way
 
 
 class Checkpoint(NamedTuple):

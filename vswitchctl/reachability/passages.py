@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.filters import Entry, Filter, Remote
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.ways import Way
+from vswitchctl.reachability.filters import Entry, Filter, Remote
+from vswitchctl.reachability.parties import Party, Site
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.ways import Way
 
 
 class _Opening(NamedTuple):

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 
-from vswitchctl.diagnostics.verification.assertions.addresses import LINK_LOCAL, parse_address, version_of
-from vswitchctl.diagnostics.verification.assertions.filters import Entry, Policy
-from vswitchctl.diagnostics.verification.assertions.services import services
-from vswitchctl.diagnostics.verification.assertions.stations import declared_stations
-from vswitchctl.diagnostics.verification.assertions.work import Work
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import LINK_LOCAL, parse_address, version_of
+from vswitchctl.reachability.filters import Entry, Policy
+from vswitchctl.reachability.services import services
+from vswitchctl.reachability.stations import declared_stations
+from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.dhcp import link_local_address
 
 

@@ -10,14 +10,16 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import chain
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.document.assertions import Assertion, Selector
+from vswitchctl.model.entity_id import split_entity
+from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
     LINK_LOCAL,
     VERSIONS,
     subnets,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Remote
-from vswitchctl.diagnostics.verification.assertions.outcome import (
+from vswitchctl.reachability.filters import Remote
+from vswitchctl.reachability.outcome import (
     HOLDS,
     NO_PAIR,
     Cause,
@@ -29,15 +31,13 @@ from vswitchctl.diagnostics.verification.assertions.outcome import (
     selects_nothing,
     stand_in_remedy,
 )
-from vswitchctl.diagnostics.verification.assertions.outside import EXAMPLES, OUTSIDE
-from vswitchctl.diagnostics.verification.assertions.parties import Party, Site, find_pair
-from vswitchctl.diagnostics.verification.assertions.passages import passages
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import DHCP_REPLIES, Packet, choose_service
-from vswitchctl.diagnostics.verification.assertions.stations import Station
-from vswitchctl.diagnostics.verification.assertions.ways import Way
-from vswitchctl.model.document.assertions import Assertion, Selector
-from vswitchctl.model.entity_id import split_entity
+from vswitchctl.reachability.outside import EXAMPLES, OUTSIDE
+from vswitchctl.reachability.parties import Party, Site, find_pair
+from vswitchctl.reachability.passages import passages
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
+from vswitchctl.reachability.stations import Station
+from vswitchctl.reachability.ways import Way
 
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"

@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from itertools import product
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.outcome import Cause, Outcome
-from vswitchctl.diagnostics.verification.assertions.outside import uplinks
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.stations import Station
 from vswitchctl.model.datapath_limits import DEPTH
 from vswitchctl.model.document.nodes import is_managed_bridge
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.outcome import Cause, Outcome
+from vswitchctl.reachability.outside import uplinks
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.stations import Station
 from vswitchctl.topology.graph.deep_paths import DeepPath, PathDepths, find_deep_path
 from vswitchctl.topology.graph.paths import wires
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from vswitchctl.diagnostics.verification.assertions.always import check_always
-from vswitchctl.diagnostics.verification.assertions.never import check_never
-from vswitchctl.diagnostics.verification.assertions.outcome import Outcome
-from vswitchctl.diagnostics.verification.assertions.parties import Site
-from vswitchctl.diagnostics.verification.assertions.services import EXEMPT_ON_LINK, asserted_services
-from vswitchctl.diagnostics.verification.assertions.work import MAX_STEPS, TooMuchWork, Work
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.topology import PlacedAssertion, list_assertions
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.verify import AssertionView
+from vswitchctl.reachability.always import check_always
+from vswitchctl.reachability.never import check_never
+from vswitchctl.reachability.outcome import Outcome
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.services import EXEMPT_ON_LINK, asserted_services
+from vswitchctl.reachability.work import MAX_STEPS, TooMuchWork, Work
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
-from vswitchctl.diagnostics.verification.assertions.addresses import (
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import (
     LINK_LOCAL,
     address_text,
     number_of,
     single_addresses,
 )
-from vswitchctl.diagnostics.verification.assertions.filters import Entry
-from vswitchctl.diagnostics.verification.assertions.outside import EXAMPLES
-from vswitchctl.diagnostics.verification.assertions.ranges import Ranges
-from vswitchctl.diagnostics.verification.assertions.services import Packet
-from vswitchctl.diagnostics.verification.assertions.stations import Station
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.filters import Entry
+from vswitchctl.reachability.outside import EXAMPLES
+from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.services import Packet
+from vswitchctl.reachability.stations import Station
 from vswitchctl.topology.addresses.ranges import Span
 from vswitchctl.topology.queries.dhcp import link_local_address
 
