@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from vswitchctl.changes.change_findings import as_warning
 from vswitchctl.cli.common import client as command_line
 from vswitchctl.cli.common.remote import Remote
 from vswitchctl.cli.reconnect import Reconnect
@@ -28,7 +29,6 @@ from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.model.views.verify import VerifyRequest, VerifyView
-from vswitchctl.planning.change_findings import as_warning
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx

@@ -25,13 +25,13 @@ from typing import Any
 import networkx as nx
 import yaml
 
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.topology.load import load
 
 NETWORKS = 20

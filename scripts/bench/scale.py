@@ -38,6 +38,8 @@ import yaml
 from usage import resident_kb
 from worlds import HOSTS, PORTS, Database, database, select, store, world
 
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.intent.database import IntentDatabase
@@ -48,8 +50,6 @@ from vswitchctl.lab.machine import Machine
 from vswitchctl.model.topology import Topology, count_of
 from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.settings import Settings
 
 SIZES = (10, 100, 1000)

@@ -10,12 +10,12 @@ from tests.support.database.clients import Open, connect
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.moving_vm import NIC, topology
 from tests.support.waiting import until
+from vswitchctl.changes.proposal import with_joined_nics_and_moves
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.proposal import with_joined_nics_and_moves
 
 __all__ = ["connect"]
 

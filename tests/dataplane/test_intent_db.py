@@ -21,6 +21,7 @@ from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from tests.support.switch.instances import SCHEMA_DIR
 from tests.support.waiting import until
+from vswitchctl.changes.requests import PolicyRequest
 from vswitchctl.errors import Conflict, InvalidTopology, NotFound, Unreachable
 from vswitchctl.intent.connection import ENTITIES_PER_SECOND
 from vswitchctl.intent.database import IntentDatabase
@@ -29,7 +30,6 @@ from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE, NON_I
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.planning.requests import PolicyRequest
 
 __all__ = ["connect"]
 

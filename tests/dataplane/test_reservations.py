@@ -12,12 +12,12 @@ from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client, document_write
 from tests.support.database.joined_nic_hosts import JoinedNicHost
 from tests.support.waiting import until
+from vswitchctl.changes.declared.addresses import renumbered_joined_nics
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
 from vswitchctl.intent import reservations
 from vswitchctl.intent.reserved_nics import reserve_host_addresses
 from vswitchctl.model.state.joined_nics import JoiningNic
-from vswitchctl.planning.declared.addresses import renumbered_joined_nics
 from vswitchctl.recovery.release import release_vm
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text

@@ -16,16 +16,16 @@ import pytest
 from tests.support.database.clients import Client, document_write
 from tests.support.database.intent_server import IntentServer
 from tests.support.waiting import until
+from vswitchctl.changes.plan import Planner
+from vswitchctl.changes.requests import DocumentRequest
+from vswitchctl.changes.topology_files import TopologyFiles
+from vswitchctl.changes.writer import TopologyWriter
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import FullReplica, read_including
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.plan import Planner
-from vswitchctl.planning.requests import DocumentRequest
-from vswitchctl.planning.topology_files import TopologyFiles
-from vswitchctl.planning.writer import TopologyWriter
 
 pytestmark = pytest.mark.default
 

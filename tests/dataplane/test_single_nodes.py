@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.database.clients import Client
+from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.requests import NodeRequest
 
 FILE = Topology.model_validate(
     {

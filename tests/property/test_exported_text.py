@@ -15,9 +15,9 @@ from tests.support.samples.prepared import prepared
 from tests.support.samples.short_files import SHORT_SITE
 from tests.support.samples.yaml_styles import STYLES, comments_of
 from vswitchctl.api.topology_parsing import FileParser
+from vswitchctl.changes.declared.view import declared_plan
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.errors import UserError
-from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology.editing.current_text import current_text, read_data
 from vswitchctl.topology.load import load_yaml
 

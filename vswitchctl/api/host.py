@@ -5,6 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from vswitchctl.changes.cluster_progress import ClusterOperations
+from vswitchctl.changes.feature_hooks import SwitchAccess
+from vswitchctl.changes.plan import Planner
+from vswitchctl.changes.progress import Operations
+from vswitchctl.changes.topology_files import TopologyFiles
+from vswitchctl.changes.writer import TopologyWriter
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
@@ -46,12 +52,6 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.observation.capture.service import CaptureService
 from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.pipeline.app import App
-from vswitchctl.planning.cluster_progress import ClusterOperations
-from vswitchctl.planning.feature_hooks import SwitchAccess
-from vswitchctl.planning.plan import Planner
-from vswitchctl.planning.progress import Operations
-from vswitchctl.planning.topology_files import TopologyFiles
-from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.recovery.health import list_recovery_checks
 from vswitchctl.recovery.service import Recovery

@@ -17,13 +17,13 @@ from pydantic import BaseModel, ValidationError
 from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, in_thread
 from vswitchctl.api.fan_out import outcome, parsed, peers_of, question_of
 from vswitchctl.api.topology_parsing import FileName, read_document
+from vswitchctl.changes.proposal import Proposal, ProposedChange, encode_proposal
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.proposal import Proposal, ProposedChange, encode_proposal
 
 JSON_HEADERS: Final = {"content-type": "application/json"}
 

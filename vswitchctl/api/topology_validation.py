@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 
 from vswitchctl.api.host import Host
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.compiler.flow_limits import limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.features.acl.flow_budget import acl_costs, check_acl_costs
@@ -15,7 +16,6 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import AclCostView, DocumentFindingView, Draft, ValidationView
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.reachability.check import assertion_errors
 from vswitchctl.topology.loading.marked_data import Path, Place, place_of_source
 from vswitchctl.topology.loading.plain_data import load_data

@@ -15,6 +15,7 @@ from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
 from vswitchctl.api.status import find_watched_problems
+from vswitchctl.changes.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.cluster.backup_record import expect_backups
 from vswitchctl.cluster.member_repair import repair_member
 from vswitchctl.cluster.members import Cluster
@@ -45,7 +46,6 @@ from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
-from vswitchctl.planning.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, create_feature_workers
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Watcher

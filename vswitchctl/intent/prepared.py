@@ -1,6 +1,6 @@
 """Define what the preparation of a change reads from the intent database, and what it gives back.
 
-`planning/prepare.py` prepares a change. The plan and the transaction call it with the same kind of input.
+`changes/prepare.py` prepares a change. The plan and the transaction call it with the same kind of input.
 """
 
 from __future__ import annotations

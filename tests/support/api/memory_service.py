@@ -22,6 +22,9 @@ from prometheus_client import Metric
 from tests.support.api.memory_captures import MemoryCaptures
 from tests.support.samples.prepared import prepared
 from vswitchctl.api.examples import EXAMPLES
+from vswitchctl.changes.declared.view import declared_plan
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRequest
+from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import Leaving
@@ -77,9 +80,6 @@ from vswitchctl.model.views.vms import (
     VmView,
 )
 from vswitchctl.observation.traffic.views import TrafficService
-from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, PolicyRequest
-from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.similar_names import suggest_name

@@ -22,6 +22,7 @@ from vswitchctl import __version__
 from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
 from vswitchctl.api.http.access_control import calls_of
+from vswitchctl.changes.plan import Planner
 from vswitchctl.cluster.api_errors import Reply, error_from_response
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.diagnostics.inventory.declared import find
@@ -40,7 +41,6 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.views.tokens import Caller, Role
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pki.tokens import TokenService
-from vswitchctl.planning.plan import Planner
 from vswitchctl.reconcile.device_diff import WiringPlanner
 from vswitchctl.reconcile.diff import diff_flows
 from vswitchctl.topology.object_reuse import RepeatedReuse

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from tests.support.api.memory_service import MemoryService
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView, LearnedAddressView
 from vswitchctl.model.views.connections import ConnectionView, EndsView, MacView, MeterView
@@ -18,7 +19,6 @@ from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import Hop, TraceView, Way
 from vswitchctl.model.views.vms import NicView, VmView
-from vswitchctl.planning.requests import DocumentRequest
 
 
 def interface(network: str, number: int, *acls: str, **more: Any) -> dict[str, Any]:

@@ -13,14 +13,14 @@ import pytest
 
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.rich_topology import RICH
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRequest
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.write_command import TopologyWrite
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, count_of
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, PolicyRequest
 
 SECONDS = 60
 """Until a wait for an event counts as failed; nothing here takes this long."""

@@ -24,9 +24,9 @@ from tests.support.differential.layout import (
 )
 from tests.support.differential.packets import Fates, Packet, list_packets
 from tests.support.differential.tally import Tally
-from vswitchctl.planning.traffic.difference import Difference
-from vswitchctl.planning.traffic.groups import AddressKind, Group
-from vswitchctl.planning.traffic.summary import summarize_traffic
+from vswitchctl.changes.traffic.difference import Difference
+from vswitchctl.changes.traffic.groups import AddressKind, Group
+from vswitchctl.changes.traffic.summary import summarize_traffic
 from vswitchctl.reachability.addresses import parse_address
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import WHOLE, services

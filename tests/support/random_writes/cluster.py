@@ -17,11 +17,11 @@ from tests.support.database.lossy_link import lossy_link
 from tests.support.random_writes.invariants import check_running, check_stored, check_untouched, content
 from tests.support.random_writes.requests import HOSTS, TOPOLOGIES, random_request
 from tests.support.waiting import until
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import ChangeRequest, DocumentRequest
 
 
 class RandomWrites:

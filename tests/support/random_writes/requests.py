@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from random import Random
 
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
 
 HOSTS = ("hv1", "hv2", "hv3")
 TOPOLOGIES = ("t", "u")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from ipaddress import ip_network
 
+from vswitchctl.changes.requests import NodeRequest, PolicyRequest
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Bridge, EndpointNode, Group
-from vswitchctl.planning.requests import NodeRequest, PolicyRequest
 
 DESCRIPTIONS = ("plain words", "no", "a: b, [c]", "größe", "two\nlines", 'say "x"', "010")
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import ChangeRequest
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.prepared import Basis, absent
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import ChangeRequest
 
 
 def basis_of(name: str, stored: Stored | None, **more) -> Basis:

@@ -17,6 +17,7 @@ from tests.support.call_counts import calls_of
 from tests.support.samples.prepared import prepared
 from tests.support.simulation.changing_site import NETWORKS, ChangingSite
 from tests.support.simulation.compiled import allocated
+from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.compiler import cache, flows
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.intent.allocation import allocate_zones
@@ -24,7 +25,6 @@ from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.planning.requests import NodeRequest
 
 SMALL = (2, 24)
 LARGE = (5, 75)

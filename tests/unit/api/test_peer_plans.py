@@ -14,14 +14,14 @@ from tests.support.samples.edited_site import edit_endpoints, site_text
 from tests.support.simulation.compiled import allocated
 from vswitchctl.api.host_proxy import FORWARDED_REQUEST_HEADERS
 from vswitchctl.api.peer_plans import CHANGE_HEADER
+from vswitchctl.changes import plan as plan_module
+from vswitchctl.changes.refuse_uplinks import list_kernel_uplinks
 from vswitchctl.compiler.wiring import compile_tunnel_ends_and_uplinks
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.resources import Facts
-from vswitchctl.planning import plan as plan_module
-from vswitchctl.planning.refuse_uplinks import list_kernel_uplinks
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import apply_migrations
 

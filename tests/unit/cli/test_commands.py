@@ -19,6 +19,7 @@ import vswitchctl.cli
 from tests.support.api.command_line import COMMAND, CommandLine, plain
 from tests.support.api.served_api import Served, topology
 from vswitchctl import __version__
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
 from vswitchctl.model.topology import Topology
@@ -36,7 +37,6 @@ from vswitchctl.model.views.inventory import (
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
-from vswitchctl.planning.requests import DocumentRequest
 
 pytestmark = pytest.mark.default  # Starting so many commands is too slow for the quick tier.
 

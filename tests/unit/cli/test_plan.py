@@ -13,14 +13,14 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.api.request_findings import with_findings
+from vswitchctl.changes.change_findings import as_warning
+from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.change_findings import as_warning
-from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.topology.validate import validate_submitted
 
 PORT = ChangeView(action="add", kind="port", name="br0:x1", entity="links/x", reason="declared, not there")

@@ -11,6 +11,7 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import served_api
 from tests.support.api.served_tls import served_tls
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.cli.show.catalog import CATALOG
 from vswitchctl.cli.show.commands import COMMANDS
 from vswitchctl.cli.show.leases import lease_state
@@ -24,7 +25,6 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import NicView, VmView
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.load import load_text
 

@@ -8,6 +8,11 @@ from typing import Any
 import pytest
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
+from vswitchctl.changes.vm_protection import (
+    lost_limit_warnings,
+    refuse_lost_protection,
+    vm_protection_warnings,
+)
 from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import xml
@@ -25,11 +30,6 @@ from vswitchctl.model.state.resources import (
     TapSpec,
 )
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.vm_protection import (
-    lost_limit_warnings,
-    refuse_lost_protection,
-    vm_protection_warnings,
-)
 
 MAC = "52:54:00:aa:00:01"
 LINK = Owner("t", f"links/br-a--db:{MAC}")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from vswitchctl.changes.refuse_uplinks import refuse_used_uplinks
 from vswitchctl.compiler.compile import Compiler, compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.errors import Conflict
@@ -29,7 +30,6 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks
 from vswitchctl.reconcile.device_diff import disconnects_host, lost_uplinks, plan_wiring
 from vswitchctl.reconcile.host_state import HostState, HostUses
 

@@ -7,11 +7,11 @@ import pytest
 from tests.support.database.clients import Open, connect, document_write, overtaken, write_of
 from tests.support.database.intent_server import unclustered_server
 from tests.support.waiting import until
+from vswitchctl.changes.requests import PolicyRequest
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.requests import PolicyRequest
 
 __all__ = ["connect"]
 

@@ -16,6 +16,7 @@ from tests.support.database.clients import SECONDS, Client, Open, acl, connect, 
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.samples import many_vms
 from tests.support.samples.named_vms import member, named
+from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.intent import replica, write_command
 from vswitchctl.intent.changed_rows import rebuild_rows
 from vswitchctl.intent.rows import Part
@@ -24,7 +25,6 @@ from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Link, Namespace, Topology, entities
-from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.change_set import node_change_set
 
 __all__ = ["connect"]

@@ -121,7 +121,7 @@ def test_lines_say_which_entity_or_bridge_they_are_about() -> None:
         "vswitchctl/diagnostics/flows",
         "vswitchctl/diagnostics/inventory",
         "vswitchctl/migration",
-        "vswitchctl/planning",
+        "vswitchctl/changes",
         "vswitchctl/reconcile",
         "vswitchctl/reconcile/remote",
         "vswitchctl/diagnostics/telemetry",

@@ -13,6 +13,7 @@ import pytest
 import vswitchctl
 from tests.support.database.clients import acl
 from tests.support.samples.prepared import prepared
+from vswitchctl.changes.requests import DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.document.acl import Rule
@@ -20,7 +21,6 @@ from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.requests import DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.validate import all_checks, validate

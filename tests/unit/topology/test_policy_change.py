@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from tests.support.samples.prepared import errors_of
 from tests.support.simulation.policies import document, policy
+from vswitchctl.changes.requests import DocumentRequest, PolicyRequest
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.requests import DocumentRequest, PolicyRequest
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry

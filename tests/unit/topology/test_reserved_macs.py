@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.samples.prepared import prepared
 from tests.support.simulation.compiled import allocated
+from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.derived_macs import derived_mac
@@ -19,7 +20,6 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.joined_nics import JoinedNodes, with_joined_nics
 from vswitchctl.topology.load import load_text
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.samples.prepared import prepared
+from vswitchctl.changes.requests import PolicyRequest
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.row_decoding import sources_of
@@ -16,7 +17,6 @@ from vswitchctl.intent.row_diff import operations
 from vswitchctl.intent.rows import to_part
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.requests import PolicyRequest
 from vswitchctl.topology import TopologyBuilder, load_text
 from vswitchctl.topology.loading.marked_data import Place, place_in
 from vswitchctl.topology.loading.policy_file import load_entry

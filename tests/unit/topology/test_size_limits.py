@@ -23,6 +23,7 @@ from tests.support.samples.costly_files import (
 )
 from tests.support.samples.prepared import prepared
 from tests.support.simulation.compiled import allocated, compiled_with_ports
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.nat.flow_budget import MAX_FORWARD_FLOWS
 from vswitchctl.features.nat.health_checks.checks import MAX_CHECKED_TARGETS
@@ -30,7 +31,6 @@ from vswitchctl.features.port_security.flow_budget import MAX_ALLOWED_PAIRS
 from vswitchctl.features.routing.flow_budget import MAX_ROUTE_COPIES
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.topology import load_text
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 

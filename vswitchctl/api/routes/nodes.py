@@ -16,13 +16,13 @@ from vswitchctl.api.plan_all_hosts import Brief, planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
+from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.topology import EndpointNode, Name
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
-from vswitchctl.planning.requests import NodeRequest
 from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.similar_names import suggest_name
 

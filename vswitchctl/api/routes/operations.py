@@ -17,8 +17,8 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.changes.cluster_progress import ClusterOperations
 from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.planning.cluster_progress import ClusterOperations
 
 HEARTBEAT_INTERVAL = 5.0
 """The heartbeat interval of an idle progress stream, in seconds.

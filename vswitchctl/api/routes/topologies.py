@@ -22,6 +22,7 @@ from vswitchctl.api.roles import access
 from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
 from vswitchctl.api.topology_validation import document_request, known, validation
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
+from vswitchctl.changes.proposal import ProposedChange
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.entities import Draft, ValidationView
 from vswitchctl.model.views.inventory import PartView, TopologyView
@@ -29,7 +30,6 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDetail
-from vswitchctl.planning.proposal import ProposedChange
 
 router = noun_router("topologies", "/topologies")
 

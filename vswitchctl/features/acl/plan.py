@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.similar_names import list_some
 
 

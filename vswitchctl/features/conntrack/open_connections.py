@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final, NamedTuple
 
+from vswitchctl.changes.rewiring import Rewiring, addresses_of
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.select import is_open
@@ -15,7 +16,6 @@ from vswitchctl.features.conntrack.zone_users import Translates, translating_rou
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, Ends
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.connections import ConnectionQuery
-from vswitchctl.planning.rewiring import Rewiring, addresses_of
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.topology.queries.nat import floating_target
 from vswitchctl.topology.queries.through_host import find_exits

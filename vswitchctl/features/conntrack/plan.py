@@ -6,10 +6,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from vswitchctl.changes.feature_hooks import HostChange, PlanHooks
+from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.features.conntrack.cut_connections import Verdicts, find_abandoned_networks, keeps_zone
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
 from vswitchctl.features.conntrack.outdated_translations import translations
+from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks, keeps_zone
 from vswitchctl.features.conntrack.revoked_connections import find_tightened_zones
 from vswitchctl.features.conntrack.taken_addresses import TakenAddresses, changes_outside_peer, inside_subnets
 from vswitchctl.model.document.acl import Rule
@@ -22,8 +24,6 @@ from vswitchctl.model.views.interruptions import (
     InterruptionView,
     describe_cut,
 )
-from vswitchctl.planning.feature_hooks import HostChange, PlanHooks
-from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 from vswitchctl.topology.queries.routing import next_hop_network, router_of

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.model.topology import Namespace, Router, Topology
-from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.reachability.addresses import subnets
 from vswitchctl.reachability.attachments import DETACHED, list_attachments
 from vswitchctl.reachability.outside import guarded_addresses, uplinks

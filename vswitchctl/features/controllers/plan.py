@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from vswitchctl.changes.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
 from vswitchctl.model.entity_id import Section
@@ -11,7 +12,6 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers, linked_peers
 from vswitchctl.topology.queries.controllers import controlled_bridges

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from vswitchctl.changes.feature_hooks import HostPlan, PlanHooks
 from vswitchctl.drivers.dnsmasq.dns_resolvers import host_search_domains
 from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.errors import UserError
@@ -12,7 +13,6 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks
 
 
 def service_warnings(topology: str, desired: DesiredState) -> Iterator[WarningView]:

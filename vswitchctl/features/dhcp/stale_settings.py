@@ -9,15 +9,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
+from vswitchctl.changes.declared.addresses import describe_lease
+from vswitchctl.changes.feature_hooks import HostChange
+from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.features.dhcp.guest_settings import GuestNetwork, GuestSettings, guest_networks
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
-from vswitchctl.planning.declared.addresses import describe_lease
-from vswitchctl.planning.feature_hooks import HostChange
-from vswitchctl.planning.rewiring import Rewiring
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
 from vswitchctl.topology.similar_names import list_some

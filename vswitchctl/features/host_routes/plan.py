@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.feature_hooks import HostPlan, PlanHooks
 from vswitchctl.features.host_routes.conflicts import find_conflicts
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks
 
 
 def warn_about_routes(plan: HostPlan) -> Iterator[WarningView]:

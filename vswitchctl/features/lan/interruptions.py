@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv6Address
 
+from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.election import penalty
 from vswitchctl.features.lan.seats import Seat, seats_by_network
@@ -15,7 +16,6 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
-from vswitchctl.planning.feature_hooks import HostChange
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.infrastructure import infrastructure

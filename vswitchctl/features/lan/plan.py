@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.lan.interruptions import gateway_interruptions
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.graph.paths import wires
 
 

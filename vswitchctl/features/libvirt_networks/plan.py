@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.declared.addresses import address_changes
+from vswitchctl.changes.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.network_state import find_obstacle, needs_definition
 from vswitchctl.model.entity_id import Section
@@ -13,8 +15,6 @@ from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.declared.addresses import address_changes
-from vswitchctl.planning.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Wanted
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 

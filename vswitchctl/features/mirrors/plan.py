@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, locate_sensor
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import PlanHooks
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.mirrors import (
     MirrorSource,

@@ -11,6 +11,7 @@ from functools import cache
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import NamedTuple
 
+from vswitchctl.changes.feature_hooks import HostCheck, PlanHooks
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.entity_id import EntityId, Section
@@ -18,7 +19,6 @@ from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
-from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
 from vswitchctl.topology.queries.through_host import exit_uplinks

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
+from vswitchctl.changes.feature_hooks import HostCheck, PlanHooks
+from vswitchctl.changes.refuse import join_first
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import (
@@ -20,8 +22,6 @@ from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Bridge, Topology, Uplink
-from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
-from vswitchctl.planning.refuse import join_first
 
 
 def refuse_uplink_queues(

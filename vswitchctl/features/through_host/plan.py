@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Interface, IPv6Interface, ip_interface
 
+from vswitchctl.changes.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.distribution import NFTABLES, install_remedy
 from vswitchctl.drivers.forwarding.exit_routes import (
     describe_closed_forwards,
@@ -19,7 +20,6 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
 

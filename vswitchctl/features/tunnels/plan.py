@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.changes.feature_hooks import HostCheck, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.drivers.netlink.wireguard.requirements import (
     check_loopback_is_private,
@@ -17,7 +18,6 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Wanted
 from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, encrypted_overlays, find_encrypted_mesh
 

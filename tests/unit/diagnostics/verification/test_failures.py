@@ -12,10 +12,10 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.changed_shop import stored
+from vswitchctl.changes import redundancy
+from vswitchctl.changes.declared.view import with_declared_plan
 from vswitchctl.diagnostics.verification.failures.weak_points import find_weak_points
 from vswitchctl.model.views.plan import PlanView
-from vswitchctl.planning import redundancy
-from vswitchctl.planning.declared.view import with_declared_plan
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 
 RING = """

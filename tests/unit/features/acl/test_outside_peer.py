@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.samples.changed_shop import stored
 from vswitchctl import __version__
+from vswitchctl.changes.declared.view import declared_plan
+from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.cli.acl_add.peers import find_peer
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import Conflict
@@ -15,8 +17,6 @@ from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.acl.flow_budget import acl_costs
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.topology.load import load_text
 
 SITE = """\

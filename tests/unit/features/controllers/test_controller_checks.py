@@ -11,13 +11,13 @@ import yaml
 
 from tests.support.manual_examples import merged
 from tests.support.samples.prepared import basis_of, prepared
+from vswitchctl.changes.controller_access import guarding_controllers
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.errors import Conflict, Forbidden
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.tokens import CALLER, Caller, Role
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.controller_access import guarding_controllers
-from vswitchctl.planning.prepare import prepare
-from vswitchctl.planning.requests import DocumentRequest
 from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology import load_text
 

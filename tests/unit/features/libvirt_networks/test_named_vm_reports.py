@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 
 from tests.support.samples.named_vms import edited_text, member, named
+from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
 from vswitchctl.model.views.health import Health
 from vswitchctl.model.views.plan import PlanView
-from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.topology.queries.tenants import extract_tenant_part
 
 WEB1, APP1 = member(1, "web1"), member(2, "app1", portgroup="app")

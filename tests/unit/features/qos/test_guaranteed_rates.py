@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.compiled_parts import ofctl_text
 from tests.support.simulation.compiled import allocated
+from vswitchctl.changes.plan import Planner
 from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.plan import refuse_unenforced, refuse_uplink_queues
@@ -30,7 +31,6 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.meters import meter_text
-from vswitchctl.planning.plan import Planner
 from vswitchctl.reconcile.device_diff import difference
 from vswitchctl.topology.validate import validate
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.support.samples.encrypted_site import encrypted_site
+from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.features.tunnels.compile import tunnel_ends_of, tunnels
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
@@ -19,7 +20,6 @@ from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.resources import RouteSpec
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.encryption import EncryptedMesh, inner_address

@@ -1,0 +1,122 @@
+"""The interruptions of several hosts form one list, which names the hosts that were not asked."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from tests.support.samples.changed_shop import SHOP, stored
+from vswitchctl.api.plan_all_hosts import _plan_from_reply
+from vswitchctl.changes.feature_hooks import HostChange
+from vswitchctl.changes.rewiring import Rewiring
+from vswitchctl.cli.plan_text import interruption_lines
+from vswitchctl.errors import Unreachable
+from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
+from vswitchctl.features.conntrack.plan import HOOKS
+from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks
+from vswitchctl.model.state.conntrack import Connection, Ends
+from vswitchctl.model.views.interruptions import (
+    CutConnection,
+    InterruptionView,
+    describe_cut,
+    merge_interruptions,
+)
+from vswitchctl.model.views.plan import PlanView
+
+EMPTY = PlanView(topology="shop", generation=1, changes=())
+ROUTE = "from web1 to db1:5432"
+
+
+def plan_that_cuts(host: str, *ports: int) -> PlanView:
+    connections = tuple(
+        CutConnection(
+            protocol="tcp", source="10.1.0.1", source_port=port, destination="10.2.0.1", destination_port=5432
+        )
+        for port in ports
+    )
+    message = describe_cut("connections", len(ports), ROUTE)
+    entry = InterruptionView(
+        kind="connections",
+        hosts=(host,),
+        route=ROUTE,
+        count=len(ports),
+        connections=connections,
+        message=message,
+    )
+    return EMPTY.model_copy(update={"interruptions": (entry,)})
+
+
+def test_a_connection_that_two_hosts_track_counts_once() -> None:
+    (entry,) = plan_that_cuts("hv1", 40000, 40001).beside(plan_that_cuts("hv2", 40001, 40002)).interruptions
+    assert entry.message == "cuts 3 open connections from web1 to db1:5432"
+    assert entry.hosts == ("hv1", "hv2")
+
+
+@pytest.mark.parametrize("may_cut", [True, False])
+def test_a_silent_host_is_named_if_the_change_can_cut(may_cut: bool) -> None:
+    here = EMPTY.model_copy(update={"may_cut_connections": may_cut})
+    current = PlanView.model_validate_json(EMPTY.model_dump_json())
+    merged = here.beside(
+        _plan_from_reply("hv2", Unreachable("no answer"), here),
+        _plan_from_reply("hv4", [current], here),
+    )
+    named = [(entry.kind, entry.hosts) for entry in merged.interruptions]
+    assert named == ([("unknown", ("hv2",))] if may_cut else [])
+
+
+def test_an_addition_puts_no_connection_at_risk() -> None:
+    before = stored(SHOP)
+    nodes = dict(before.topology.nodes)
+    del nodes["db1"]
+    links = tuple(link for link in before.topology.links if "db1:eth0" not in link.ends)
+    without_db = replace(before, topology=before.topology.model_copy(update={"nodes": nodes, "links": links}))
+    loop: Any = None
+    assert not HOOKS.may_cut(HostChange(without_db, before, loop))
+    assert HOOKS.may_cut(HostChange(before, without_db, loop))
+    (entry,) = Rewiring(before, without_db).interruptions()
+    assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))
+
+
+def test_a_removed_network_puts_only_its_own_machines_at_risk() -> None:
+    spare = "  spare: {tenant: shop, subnets: [10.9.0.0/24], gateway: 10.9.0.1}\nqos:"
+    text = SHOP.replace("qos:", spare).replace("networks: [lan]", "networks: [lan, spare]")
+    before = stored(text.replace("network: wan}", "trunk: {wan: 8, spare: 9}}"))
+    rewiring = Rewiring(before, stored(SHOP.replace("network: wan}", "trunk: {wan: 8}}")))
+    assert not rewiring.disturbed
+    assert find_abandoned_networks(rewiring) == ["spare"]
+    assert find_abandoned_networks(Rewiring(stored(text), stored(SHOP))) == []
+
+
+@pytest.mark.parametrize(("client", "is_doubtful"), [("web1:eth0", False), ("", True)])
+def test_a_removed_network_does_not_concern_an_interface_that_shares_its_subnet(
+    client: str, is_doubtful: bool
+) -> None:
+    text = SHOP.replace("qos:", "  twin: {tenant: other, subnets: [10.1.0.0/24]}\nqos:")
+    text = text.replace("{shop: {}}", "{shop: {}, other: {}}")
+    before = stored(text.replace("network: wan}", "trunk: {wan: 8, twin: 9}}"))
+    after = stored(SHOP.replace("network: wan}", "trunk: {wan: 8}}"))
+    request = Ends("10.1.0.11", "203.0.113.5", 40000, 443)
+    reply = Ends("203.0.113.5", "10.1.0.11", 443, 40000)
+    sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
+    connection = OpenConnection(Connection("tcp", request, reply, 1), sockets, client, server="")
+    verdicts = Verdicts(before, after, Rewiring(before, after), [connection])
+    assert bool(verdicts.doubtful) == is_doubtful
+
+
+def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> None:
+    macs = [
+        InterruptionView(kind="mac-changes", addresses=(f"10.{n}.0.1",), message="MAC") for n in range(30)
+    ]
+    doubt = InterruptionView(kind="unknown", route=ROUTE, count=1, message="may cut")
+    cuts = [InterruptionView(kind="connections", route=str(n), count=2, message="cuts") for n in range(25)]
+    merged = merge_interruptions([*macs, doubt, *cuts])
+    first_eight = ", ".join(f"10.{n}.0.1" for n in range(8))
+    assert [line[0][0].strip() for line in interruption_lines(merged)] == [
+        "Interruptions:",
+        *["cuts"] * 20,
+        "and 6 more, which cut 10 open connections and may cut 1 open connection; --verbose lists all",
+        f"changes and announces the MAC address of {first_eight} and 22 more on the LAN",
+    ]
+    assert len(list(interruption_lines(merged, verbose=True))) == 1 + len(merged)

@@ -1,0 +1,259 @@
+"""The text of a file follows all other writes, and a plan names the writes that an older file undoes."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.database.clients import acl, connect
+from tests.support.database.intent_server import unclustered_server
+from vswitchctl.api.topology_parsing import FileParser
+from vswitchctl.changes.requests import DocumentRequest, NodeRequest
+from vswitchctl.changes.topology_files import TopologyFiles
+from vswitchctl.errors import Outdated
+from vswitchctl.intent import history_rows
+from vswitchctl.model.document.node_change import NodeDocument
+from vswitchctl.model.state.intent import PolicyChange
+from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.topology_file import FileEdits
+
+__all__ = ["connect"]
+
+server = unclustered_server
+
+RULE = "    - {direction: in, action: allow, protocol: tcp, ports: 80}  # the shop\n"
+OTHER_RULE = "    - {direction: out, action: deny}\n"
+TEXT = f"""\
+# Ticket 4711
+name: shop
+acls:
+  web:
+{RULE}networks:
+  web: {{subnets: 10.1.0.0/24, gateway: 10.1.0.1}}
+routers:
+  edge: {{networks: web, through_host: true}}
+nodes:
+  br0: {{kind: bridge}}
+  app: {{kind: namespace, bridge: br0, interfaces: {{eth0: {{network: web, ip: auto}}}}}}
+"""
+UNROUTED = TEXT.replace(", through_host: true", "")
+HOST_PORT = "  me: {kind: host-port, bridge: br0, interfaces: {me0: {network: web, ip: 10.1.0.2/24}}}\n"
+
+
+class Shop:
+    """The topology `shop` in a real database."""
+
+    def __init__(self, store, directory):
+        self.store = store
+        self.files = TopologyFiles(store, directory, directory)
+
+    def parse(self, text):
+        return FileParser()(text.encode(), "shop.yaml", lambda _: None)[0]
+
+    def apply(self, text, *, edited=False):
+        stored = self.files.encrypt("shop", "shop.yaml", text.encode())
+        self.store.submit(DocumentRequest(self.parse(text)), text=stored.indirect() if edited else stored)
+
+    def apply_as_json(self, text):
+        self.store.submit(DocumentRequest(self.parse(text)))
+
+    def set_port(self, port):
+        self.store.write_policy("shop", acl("web", port))
+
+    def set_node(self, name, **interface):
+        node = {
+            "kind": "namespace",
+            "tenant": "shop",
+            "interfaces": {"eth0": {"network": "web", **interface}},
+        }
+        self.store.submit(NodeRequest("shop", name, NodeDocument.model_validate({"node": node})))
+
+    def roll_back(self, generation):
+        topology, sources = self.store.document("shop", generation)
+        document = TopologyDocument(topology=topology, sources=dict(sources), exact=True)
+        self.store.submit(DocumentRequest(document), rolled_back_to=generation)
+
+    def text(self, generation=None):
+        return self.files.view("shop", generation).text
+
+    def undone(self, text, is_yaml=True):
+        plan = PlanView(topology="shop", generation=1, changes=())
+        plan = self.files.with_undone(plan, self.parse(text).topology, is_yaml=is_yaml)
+        assert not plan.warnings
+        return [entry.generation for entry in plan.undone]
+
+
+@pytest.fixture
+def shop(connect, tmp_path):
+    shop = Shop(connect(), tmp_path)
+    shop.apply(TEXT)
+    return shop
+
+
+def with_port(port):
+    return TEXT.replace("ports: 80", f"ports: {port}")
+
+
+def test_small_writes_show_as_edits_and_leave_the_stored_text_alone(shop):
+    stored = shop.store.text("shop", 1)
+    shop.set_port(81)
+    shop.set_node("app", ip="10.1.0.9/24")
+    shop.set_node("alone", ip="auto")
+    view = shop.files.view("shop")
+    assert (view.text, view.original) == (with_port(81).replace("auto", "10.1.0.9/24"), True)
+    assert view.standalone_nodes == ("alone",)
+    assert [shop.text(1), shop.text(2)] == [TEXT, with_port(81)]
+    assert shop.store.text("shop", 1) == stored
+    assert [entry.has_text for entry in shop.store.history("shop")] == [True, False, False, False]
+
+
+def test_a_cited_line_is_found_after_the_lines_have_moved(shop):
+    shop.store.write_policy("shop", acl("db", 5432))
+    view = shop.files.view("shop")
+    assert "br0:" in view.text.splitlines()[view.lines["shop.yaml:11"] - 1]
+    assert view.lines["shop.yaml:11"] == 13
+
+
+def test_the_text_outlives_its_generation(shop, monkeypatch):
+    monkeypatch.setattr(history_rows, "MAX_GENERATIONS", 4)
+    for number in range(2, 9):
+        shop.set_port(number)
+    history = shop.store.history("shop")
+    assert [(entry.number, entry.kind, entry.has_text) for entry in history] == [
+        (number, "policy", False) for number in range(5, 9)
+    ]
+    assert [shop.text(entry.number) for entry in history] == [with_port(number) for number in range(5, 9)]
+
+
+def test_a_rollback_returns_to_the_comments_of_its_generation(shop):
+    shop.set_port(81)
+    shop.apply("# Another file\n" + with_port(82))
+    shop.store.delete("shop")
+    shop.roll_back(2)
+    assert shop.text() == with_port(81)
+    assert not shop.store.text("shop", 5).digest  # Release 0.8.0 would take the text for the current one.
+
+
+@pytest.mark.parametrize(("restored", "undone"), [(3, [2, 3]), (2, [2]), (1, [])])
+def test_a_plan_names_the_changes_from_before_a_destroy_that_was_rolled_back(shop, restored, undone):
+    shop.set_port(81)
+    shop.set_node("app", ip="10.1.0.9/24")
+    shop.store.delete("shop")
+    shop.roll_back(restored)
+    assert shop.undone(TEXT) == undone
+
+
+def test_a_plan_names_no_change_of_a_destroyed_namesake(shop):
+    shop.set_port(81)
+    shop.store.delete("shop")
+    shop.apply_as_json(with_port(81))
+    assert shop.undone(TEXT) == []
+
+
+def test_a_new_topology_does_not_inherit_the_text_of_a_destroyed_one(shop):
+    shop.store.delete("shop")
+    shop.apply_as_json(TEXT)
+    assert "No YAML file is stored" in shop.files.view("shop").reason
+
+
+def test_what_a_short_form_no_longer_implies_is_written_out(shop):
+    shop.apply(TEXT + HOST_PORT)
+    shop.store.submit(NodeRequest("shop", "me", None))
+    text = shop.text()
+    assert "host-port:\n" in text and "me0" not in text and "# the shop" in text
+
+
+def test_a_second_tenant_makes_the_file_name_the_first_one(shop):
+    owned = TEXT.replace("{subnets", "{tenant: shop, subnets").replace("{networks", "{tenant: shop, networks")
+    shop.apply_as_json(owned.replace("namespace,", "namespace, tenant: shop,") + "tenants: [shop, lab]\n")
+    text = shop.text()
+    assert (
+        text.count("tenant: shop") == 3
+        and text.endswith("tenants:\n  shop: {}\n  lab: {}\n")
+        and "# the shop" in text
+    )
+
+
+def test_a_change_that_a_short_form_cannot_express_regenerates_the_text(shop):
+    topology = shop.parse(TEXT).topology
+    transit = topology.networks["edge-transit"].model_copy(update={"description": "generated"})
+    shop.store.write(
+        topology.model_copy(update={"networks": topology.networks | {"edge-transit": transit}}), {}
+    )
+    view = shop.files.view("shop")
+    assert not view.original and "cannot be brought up to date" in view.reason
+    assert shop.parse(view.text).topology == shop.store.read()["shop"].topology
+
+
+def test_an_edit_starts_from_the_current_text_and_reports_errors_by_key(shop):
+    shop.set_port(81)
+    edits = [{"op": "set", "path": ["networks", "web", "mtu"], "value": 5}]
+    with pytest.raises(Outdated):
+        shop.files.edit("shop", FileEdits(edits=edits, generation=1))
+    edited = shop.files.edit("shop", FileEdits(edits=edits, generation=2))
+    assert edited.before.text == with_port(81) == shop.text()
+    assert edited.text == with_port(81).replace("10.1.0.1}", "10.1.0.1, mtu: 5}")
+    assert [finding.path for finding in edited.findings] == ["networks.web.mtu"]
+
+
+def test_a_plan_names_only_the_generations_that_it_undoes(shop):
+    shop.set_port(81)
+    shop.set_node("alone", ip="auto")
+    shop.set_node("app", ip="auto", mtu=1400)
+    shop.store.write_policy("shop", acl("db", 5432))
+    shop.store.write_policy("shop", acl("gone", 1))
+    shop.store.write_policy("shop", PolicyChange("acls", "gone", None))
+    assert shop.undone(TEXT) == [2, 4, 5]
+    assert shop.undone(with_port(81)) == [4, 5]
+    assert shop.undone(shop.text()) == []
+    assert shop.undone(shop.text().replace("  db:\n", f"{OTHER_RULE}  db:\n")) == []
+
+
+def test_an_edit_of_the_last_applied_file_undoes_nothing(shop):
+    shop.set_port(81)
+    shop.apply(shop.text())
+    shop.apply("# A comment from the web UI\n" + shop.text(), edited=True)
+    assert shop.undone(with_port(82)) == []
+
+
+def test_the_web_ui_a_document_and_a_rollback_count_as_other_means(shop):
+    shop.apply(TEXT.replace(RULE, RULE + OTHER_RULE))
+    shop.apply(TEXT.replace(RULE, OTHER_RULE + RULE), edited=True)
+    assert shop.undone(TEXT.replace(RULE, RULE + OTHER_RULE)) == [3]
+    shop.apply(with_port(81))
+    shop.roll_back(1)
+    assert shop.undone(with_port(81)) == [5]
+    shop.apply(TEXT)
+    shop.apply_as_json(with_port(82))
+    assert shop.undone(TEXT) == [6]
+
+
+def test_for_a_json_file_the_last_document_is_the_last_file(shop):
+    shop.apply_as_json(with_port(81))
+    shop.set_node("app", ip="10.1.0.9/24")
+    assert shop.undone(with_port(82), is_yaml=False) == [3]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        UNROUTED + HOST_PORT,
+        UNROUTED + "  br1: {kind: bridge}\n",
+        UNROUTED.replace("kind: bridge", "kind: bridge, description: x"),
+    ],
+    ids=["endpoint", "bridge", "changed-bridge"],
+)
+def test_a_small_json_change_that_no_command_makes_is_a_file(shop, other):
+    shop.apply(UNROUTED)
+    shop.apply_as_json(other)
+    assert shop.undone(UNROUTED, is_yaml=False) == []
+
+
+def test_a_changed_link_is_a_file_but_a_node_that_a_command_adds_is_not(shop):
+    linked = UNROUTED + "  br1: {kind: bridge}\nlinks: [{ends: [br0, br1], cost: 2}]\n"
+    shop.apply_as_json(linked)
+    shop.apply_as_json(linked.replace("cost: 2", "cost: 3"))
+    assert shop.undone(linked, is_yaml=False) == []
+    shop.apply_as_json(UNROUTED)
+    shop.set_node("me", ip="10.1.0.9/24")
+    assert shop.undone(UNROUTED + HOST_PORT, is_yaml=False) == [5]

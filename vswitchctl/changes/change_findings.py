@@ -1,0 +1,46 @@
+"""Report the findings of a change's validation, and place an error where the user can edit it."""
+
+from __future__ import annotations
+
+from vswitchctl.changes.requests import Merged
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.views.warnings import VALIDATION, WarningView
+from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.document import Finding
+from vswitchctl.topology.loading.marked_data import place_in
+from vswitchctl.topology.validate import finding_at
+
+_REMOVAL_REMEDY = (
+    "remove the node with 'vswitchctl node remove' and try again (the node was added with a command or "
+    "the API, and is not in the topology file)"
+)
+
+
+def as_warning(finding: Finding, code: str = VALIDATION) -> WarningView:
+    """Return a finding as a warning of a plan, which has no file and no line."""
+    return WarningView(code=code, entity=finding.path, message=finding.message, remedy=finding.remedy)
+
+
+def locate(issue: Issue, merged: Merged) -> Finding:
+    """Add the file and the line to an issue, and adapt it to what the user has submitted."""
+    topology = merged.topology
+    # The (node, interface) pairs that the issue concerns. The interface is empty for a whole node.
+    ends: list[tuple[str, str]] = []
+    match issue.path:
+        case ("links", int(number), *_):
+            ends = [split_end(end) for end in topology.links[number].ends]
+        case ("nodes", str(name), *_):
+            ends = [(name, "")]
+    for node, interface in ends:
+        # The file of a single node need not contain its links, because they can be generated.
+        if node == merged.node and issue.path[0] == "links":
+            exists = topology.interface(f"{node}:{interface}") is not None
+            issue = issue._replace(
+                path=("nodes", node, "interfaces", interface) if exists else ("nodes", node)
+            )
+    if merged.node and merged.node not in topology.nodes:
+        issue = issue._replace(remedy=f"remove this reference before you remove node '{merged.node}'")
+    elif any(node in merged.kept for node, _ in ends):
+        separator = " Or " if issue.remedy.endswith("?") else "; or "
+        issue = issue._replace(remedy=separator.join(filter(None, (issue.remedy, _REMOVAL_REMEDY))))
+    return finding_at(issue, place_in(merged.sources, topology, issue.path))

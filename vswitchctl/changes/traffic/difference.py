@@ -1,0 +1,218 @@
+"""Subtract the traffic before a change from the traffic after it, and the other way round."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from typing import NamedTuple
+
+from vswitchctl.changes.traffic.grouping import list_groups
+from vswitchctl.changes.traffic.groups import AddressKind, Group, GroupState
+from vswitchctl.changes.traffic.reach import Path, Reach, Side, Traffic, find_reach
+from vswitchctl.model.topology import Topology
+from vswitchctl.reachability.addresses import VERSIONS, subnets
+from vswitchctl.reachability.boxes import Box, merge, subtract
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.parties import Site
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
+    Packet,
+    in_both_versions,
+    services,
+    whole_protocols,
+)
+from vswitchctl.reachability.stations import declared_addresses, mentioned_vms
+from vswitchctl.reachability.work import Work
+from vswitchctl.topology.queries.routing import router_of
+
+
+class Difference(NamedTuple):
+    """Traffic that a change allows or blocks.
+
+    `is_implied` is true for a side way, such as link-local addresses or NAT, between stations that can also
+    use their primary addresses for the same services. It is also true if an unchanged sender may be relayed
+    to a receiver, and the receiver's change for the outside says as much.
+    """
+
+    gained: bool
+    is_certain: bool
+    sender: Side
+    receiver: Side
+    path: Path
+    box: Box
+    is_implied: bool = False
+
+
+class Comparison:
+    """Compares two valid versions of a topology. It raises TooMuchWork when `work` is used up."""
+
+    def __init__(self, old: Topology, new: Topology, work: Work) -> None:
+        self._work = work
+        self._sites = (Site(old, work, mentioned_vms(new)), Site(new, work, mentioned_vms(old)))
+        self.groups = list_groups(*self._sites)
+        self._areas = {group: _find_areas(group) for group in self.groups}
+        self._find_inside = cache(self._collect_inside)
+        # The services that each receiver gains or loses for most addresses of the outside.
+        self._changed_for_outside: dict[tuple[Group, bool], Ranges] = {}
+
+    def list_differences(self) -> Iterator[Difference]:
+        """Yield the traffic from the outside first, so that a work limit cuts off less important traffic."""
+        uplinks = [group for group in self.groups if group.port.is_uplink]
+        inside = [group for group in self.groups if not group.port.is_uplink]
+        for senders, receivers in ((uplinks, self.groups), (inside, uplinks), (inside, inside)):
+            for sender, receiver in self._list_pairs(senders, receivers):
+                yield from self._compare(sender, receiver)
+
+    def _list_pairs(
+        self, senders: Sequence[Group], receivers: Sequence[Group]
+    ) -> Iterator[tuple[Group, Group]]:
+        changed = [group for group in receivers if group.may_receive_otherwise]
+        for sender in senders:
+            candidates = receivers if sender.may_send_otherwise else changed
+            # Examining 16 candidates counts as one step of work.
+            self._work.spend(len(candidates) // 16)
+            for receiver in candidates:
+                if self._may_connect(sender, receiver):
+                    self._work.spend()
+                    yield sender, receiver
+
+    def _may_connect(self, sender: Group, receiver: Group) -> bool:
+        if sender.port.is_uplink or receiver.port.is_uplink:
+            return sender is not receiver and not self._areas[sender].isdisjoint(self._areas[receiver])
+        for a, b in ((sender.before, receiver.before), (sender.after, receiver.after)):
+            if a and b and a.site.ways.may_connect(a.port.network, b.port.network):
+                return True
+        return False
+
+    def _side(self, group: Group, other: GroupState | None) -> Side:
+        """Return a group as the peer of `other`. An uplink hides the addresses that are inside for it."""
+        if other is None or not group.port.is_uplink:
+            return Side(group, NOTHING)
+        return Side(group, self._find_inside(other.site, group.port.network, other.port.network))
+
+    def _collect_inside(self, site: Site, outer: str, network: str) -> Ranges:
+        """Return the addresses that a network does not find behind the uplinks of the network `outer`.
+
+        A subnet counts only while it is behind the network's router, because it is outside at other times.
+        """
+        outsides = {router.outside for router in site.topology.routers.values()}
+        inner = _find_area(site.topology, network) - outsides - {outer}
+        found = [subnets(site.topology.networks[name].subnets) for name in inner]
+        for topology in (version.topology for version in self._sites):
+            own = subnets(topology.networks[outer].subnets) if outer in topology.networks else NOTHING
+            found += [declared_addresses(topology).get(outer, NOTHING), exit_only_addresses(topology) - own]
+        return Ranges.union(found)
+
+    def _compare(self, a: Group, b: Group) -> Iterator[Difference]:
+        """Yield the gained and then the lost traffic from group `a` to group `b`."""
+        old_sender = self._side(a, b.before)
+        old_receiver = self._side(b, a.before)
+        new_sender = self._side(a, b.after)
+        new_receiver = self._side(b, a.after)
+        before = find_reach(old_sender, a.before, old_receiver, b.before)
+        after = find_reach(new_sender, a.after, new_receiver, b.after)
+        yield from self._list_surplus(new_sender, new_receiver, more=after, less=before, gained=True)
+        yield from self._list_surplus(old_sender, old_receiver, more=before, less=after, gained=False)
+
+    def _list_surplus(
+        self, sender: Side, receiver: Side, *, more: Reach, less: Reach, gained: bool
+    ) -> Iterator[Difference]:
+        """Yield the traffic that `more` has and `less` lacks."""
+        for is_certain, path, boxes in self._subtract(more, less):
+            traffic = more.certain if is_certain else more.possible
+            direct = traffic.get(Path(), ())  # The default path joins the primary addresses without NAT.
+            for box in _without_vague(sender.group, receiver.group, boxes):
+                found = Difference(gained, is_certain, sender, receiver, path, box)
+                yield from self._mark_implied(found, direct)
+
+    def _subtract(self, more: Reach, less: Reach) -> Iterator[tuple[bool, Path, list[Box]]]:
+        """Yield what only `more` has, from the certain to the possible, and each packet only once."""
+        found: Traffic = defaultdict(list)
+        for own, other in zip(more, less, strict=True):  # This pairs the fields of `Reach` in their order.
+            is_certain = own is more.certain
+            for path, boxes in own.items():
+                remaining = self._subtract_boxes(boxes, other[path] + found[path])
+                found[path] += remaining
+                yield is_certain, path, remaining
+
+    def _subtract_boxes(self, boxes: list[Box], holes: list[Box]) -> list[Box]:
+        equal = set(holes)
+        return merge(subtract(dict.fromkeys(box for box in boxes if box not in equal), holes, self._work))
+
+    def _mark_implied(self, found: Difference, direct: Iterable[Box]) -> Iterator[Difference]:
+        """Split a difference into the services that also pass between the primary addresses, and the rest."""
+        key = found.receiver.group, found.gained
+        for_outside = self._changed_for_outside.get(key, NOTHING)
+        if found.sender.group.port.is_uplink and _has_most_addresses(found.box.sources):
+            self._changed_for_outside[key] = for_outside | _received(found)
+        is_like_outside = found.path.is_relayed and not _received(found) - for_outside
+        if is_like_outside and not found.is_certain and not found.sender.group.may_send_otherwise:
+            yield found._replace(is_implied=True)
+            return
+        if not _is_side_way(found):
+            yield found
+            return
+
+        def between_stations(box: Box, some: Ranges) -> Box:
+            return Box(
+                found.sender.group.users_of(box.sources), found.receiver.group.users_of(box.targets), some
+            )
+
+        sent = found.box.services
+        holes = (between_stations(box, in_both_versions(box.services)) for box in direct)
+        remaining = subtract([between_stations(found.box, _received(found))], holes, self._work)
+        not_implied = Ranges.union(box.services for box in remaining)
+        if found.path.inside_port:
+            not_implied = sent & whole_protocols(not_implied)
+        for some, is_implied in ((not_implied, False), (sent - not_implied, True)):
+            if some:
+                yield found._replace(box=found.box._replace(services=some), is_implied=is_implied)
+
+
+def _has_most_addresses(some: Ranges) -> bool:
+    return any(2 * (some & version).size > version.size for version in VERSIONS.values())
+
+
+def _is_side_way(found: Difference) -> bool:
+    ports = (found.sender.group.port, found.receiver.group.port)
+    if found.path.kind is AddressKind.PRIMARY:
+        is_detour = found.path.is_inbound or found.path.is_relayed
+        return is_detour and not any(port.is_uplink for port in ports)
+    # An endpoint that is a next hop has other addresses because it forwards the packets of other systems.
+    forwards = any(port.hops and not port.is_uplink for port in ports)
+    return found.path.kind is not AddressKind.OTHER or not forwards
+
+
+def _received(found: Difference) -> Ranges:
+    """Return the services as they arrive, after a port forward has translated their port."""
+    sent = found.box.services
+    if not found.path.inside_port:
+        return sent
+    return whole_protocols(sent) & services(Packet.of(sent.edges[0]).protocol, [found.path.inside_port])
+
+
+def _without_vague(sender: Group, receiver: Group, boxes: list[Box]) -> Iterator[Box]:
+    """Remove the services of precise boxes from vague boxes, which name no address of a future VM."""
+
+    def is_vague(box: Box) -> bool:
+        sides = ((sender, box.sources), (receiver, box.targets))
+        return any(group.is_future and ids == group.everyone for group, ids in sides)
+
+    precise = [box for box in boxes if not is_vague(box)]
+    yield from precise
+    named = Ranges.union(box.services for box in precise)
+    for box in filter(is_vague, boxes):
+        rest = box.services - named
+        if rest:
+            yield box._replace(services=rest)
+
+
+def _find_areas(group: Group) -> set[str]:
+    return set[str]().union(*(_find_area(state.site.topology, state.port.network) for state in group.states))
+
+
+def _find_area(topology: Topology, network: str) -> set[str]:
+    """Return a network, and those that its router joins it to."""
+    router = topology.routers.get(router_of(topology).get(network, ""))
+    return {*router.networks, router.outside or network} if router else {network}

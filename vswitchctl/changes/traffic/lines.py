@@ -1,0 +1,254 @@
+"""Condense the differences of the traffic into the lines of a plan."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from vswitchctl.changes.traffic.difference import Difference
+from vswitchctl.changes.traffic.dns_names import NameDifference
+from vswitchctl.changes.traffic.groups import AddressKind, Group
+from vswitchctl.changes.traffic.reach import Path, Side
+from vswitchctl.changes.traffic.words import describe_addresses, describe_services, with_way
+from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    ROUTABLE,
+    VERSIONS,
+    range_text,
+    subnets,
+)
+from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.parties import count_pairs, find_pair
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.stations import Station
+from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
+
+_OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
+
+_KIND_WORDS: Final = {
+    AddressKind.PRIMARY: "",
+    AddressKind.OTHER: " with another address",
+    AddressKind.MULTICAST: " by multicast or broadcast",
+    AddressKind.LINK_LOCAL: " by link-local address",
+}
+
+
+@dataclass(slots=True)
+class Line:
+    """A line of a plan, with the difference and the stations that serve as its example.
+
+    `way` has the words for the kind of its addresses. `ending` counts the pairs that lose the traffic
+    although both sides continue to exist.
+    """
+
+    change: TrafficChange
+    example: Difference | NameDifference
+    stations: tuple[Station, ...]
+    services: Ranges
+    way: str
+    is_future: bool
+    ending: int
+
+
+class _Part(NamedTuple):
+    """Some stations of a group, with the words for the addresses to which a line is limited."""
+
+    side: Side
+    numbers: Ranges
+    addresses: str
+
+
+class _Subject(NamedTuple):
+    """Everything that a line says, apart from its services."""
+
+    gained: bool
+    is_certain: bool
+    path: Path
+    senders: _Part
+    receivers: _Part
+
+
+def list_lines(differences: Iterable[Difference], names: Iterable[NameDifference]) -> list[Line]:
+    """Return what is newly open to the outside, then the losses, and then the other gains."""
+    found = list(differences)
+    lines = [*_describe(one for one in found if not one.is_implied), *map(_describe_name, names)]
+    return sorted(_merge(lines or _describe(found)), key=_rank)
+
+
+def count_line_steps(found: Difference) -> int:
+    """Return the steps of work that describing a difference takes."""
+    senders = found.sender.group.users_of(found.box.sources)
+    receivers = found.receiver.group.users_of(found.box.targets)
+    return 10 + (senders.size + receivers.size) // 32
+
+
+def _rank(line: Line) -> tuple[bool, bool, bool, bool, int]:
+    """Sort openings from the outside first, and then losses, certain lines, outside sources and big lines."""
+    change = line.change
+    is_opening = change.gained and change.networks[0] == OUTSIDE
+    return not is_opening, change.gained, not change.certain, change.source != OUTSIDE, -change.pairs
+
+
+def _describe(differences: Iterable[Difference]) -> Iterator[Line]:
+    examples: dict[_Subject, Difference] = {}
+    services: dict[_Subject, Ranges] = {}
+    for found in differences:
+        senders = _describe_part(found.sender, found.box.sources, found.path)
+        receivers = _describe_part(found.receiver, found.box.targets, found.path)
+        subject = _Subject(found.gained, found.is_certain, found.path, senders, receivers)
+        examples.setdefault(subject, found)
+        services[subject] = services.get(subject, NOTHING) | found.box.services
+    folded = _fold_possible(examples, services)
+    for subject, example in examples.items():
+        shown = folded.get(subject, subject)
+        if not shown:
+            continue
+        line = _make_line(shown, services[subject], example)
+        if line:
+            yield line
+
+
+def _fold_possible(
+    examples: Mapping[_Subject, Difference], services: Mapping[_Subject, Ranges]
+) -> dict[_Subject, _Subject | None]:
+    """Make one line of traffic that is certain for some addresses, and possible for all others.
+
+    This is the usual case on a physical LAN, which may have a router of its own. The result maps each
+    certain subject to its wider replacement, and its possible twin to None, which hides that line.
+    """
+    certain = {(_unlimited(one), services[one]): one for one in examples if one.is_certain}
+    folded: dict[_Subject, _Subject | None] = {}
+    for subject, example in examples.items():
+        twin = certain.get((_unlimited(subject), services[subject]))
+        if subject.is_certain or twin is None:
+            continue
+        known = examples[twin].box
+        senders = _describe_part(example.sender, example.box.sources | known.sources, subject.path)
+        receivers = _describe_part(example.receiver, example.box.targets | known.targets, subject.path)
+        if not senders.addresses and not receivers.addresses:
+            folded[subject] = None
+            folded[twin] = twin._replace(senders=_widened(twin.senders), receivers=_widened(twin.receivers))
+    return folded
+
+
+def _unlimited(subject: _Subject) -> _Subject:
+    senders = subject.senders._replace(addresses="")
+    receivers = subject.receivers._replace(addresses="")
+    return subject._replace(is_certain=True, senders=senders, receivers=receivers)
+
+
+def _widened(part: _Part) -> _Part:
+    return part._replace(addresses=part.addresses and f"{part.addresses}, and possibly any address")
+
+
+def _describe_part(side: Side, ids: Ranges, path: Path) -> _Part:
+    addresses = ids & EVERY_ADDRESS
+    words = ""
+    if addresses and path.kind <= AddressKind.OTHER:
+        usable = _find_usable(side, addresses)
+        words = describe_addresses((addresses & usable) or addresses, usable)
+    return _Part(side, side.group.users_of(ids), words)
+
+
+def _find_usable(side: Side, addresses: Ranges) -> Ranges:
+    """Return the addresses that a line means if it names none."""
+    group = side.group
+    site = group.states[-1].site
+    if group.port.is_uplink:
+        return _OUTSIDE - side.hidden - exit_only_addresses(site.topology)
+    if addresses & group.primary:
+        return group.always_primary
+    return ROUTABLE - group.primary - site.ways.multicast_addresses(group.port.network)
+
+
+def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line | None:
+    sender = subject.senders.side.group
+    receiver = subject.receivers.side.group
+    senders = list(sender.list_stations(subject.senders.numbers))
+    receivers = list(receiver.list_stations(subject.receivers.numbers))
+    pair = find_pair(senders, receivers)
+    if pair is None:
+        return None
+    path = subject.path
+    is_future = sender.is_future or receiver.is_future
+    change = TrafficChange(
+        gained=subject.gained,
+        traffic=_describe_traffic(services, path, sender, receiver),
+        source=_name(sender, pair[0]),
+        to=_name(receiver, pair[1]),
+        pairs=count_pairs(senders, receivers),
+        networks=(_network(sender, example.box.sources), _network(receiver, example.box.targets)),
+        nat_address="" if path.through_host else range_text(path.nat_address),
+        through_host=path.through_host,
+        source_addresses=subject.senders.addresses,
+        to_addresses=subject.receivers.addresses,
+        inside_port=path.inside_port,
+        certain=subject.is_certain,
+    )
+    ending = (
+        change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
+    )
+    return Line(change, example, pair, services, _KIND_WORDS[path.kind], is_future, ending)
+
+
+def _stays(group: Group) -> bool:
+    """Check whether the stations exist both before and after the change."""
+    return group.before is not None and group.after is not None
+
+
+def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Group) -> str:
+    if path.kind is AddressKind.LINK_LOCAL:
+        versions = [6]
+    elif path.nat_address or path.is_inbound:
+        versions = [4]
+    else:
+        versions = [
+            key for key, some in VERSIONS.items() if sender.primary & some and receiver.primary & some
+        ]
+    return with_way(describe_services(services, versions), _KIND_WORDS[path.kind])
+
+
+def _name(group: Group, station: Station) -> str:
+    if not group.port.is_uplink:
+        return station.name
+    routers = group.states[-1].site.topology.routers.values()
+    is_outside = any(router.outside == group.port.network for router in routers)
+    return OUTSIDE if is_outside else f"the LAN of network {group.port.network}"
+
+
+def _network(group: Group, ids: Ranges) -> str:
+    is_behind_next_hop = group.port.hops and (ids & ROUTABLE) - group.primary
+    return OUTSIDE if group.port.is_uplink or is_behind_next_hop else group.port.network
+
+
+def _describe_name(found: NameDifference) -> Line:
+    group = found.group
+    change = TrafficChange(
+        gained=found.gained,
+        traffic=describe_services(found.services, VERSIONS),
+        source=group.stations[0].name,
+        to=found.name,
+        pairs=len(group.stations),
+        networks=(group.port.network, found.name),
+    )
+    ending = change.pairs if _stays(group) and not group.is_future and not found.gained else 0
+    return Line(change, found, (group.stations[0],), found.services, "", group.is_future, ending)
+
+
+def _merge(lines: Iterable[Line]) -> Iterable[Line]:
+    """Merge the lines that differ only in their stations. An existing endpoint is the better example."""
+    merged: dict[object, Line] = {}
+    for line in sorted(lines, key=lambda line: line.is_future):
+        # A line about a DNS name has only one station, its sender.
+        names = zip(line.stations, (line.change.source, line.change.to), strict=False)
+        uplinks = tuple(name for station, name in names if station.port.is_uplink)
+        key = (*line.change.model_dump(exclude={"source", "to", "pairs"}).values(), uplinks)
+        first = merged.setdefault(key, line)
+        if first.is_future != line.is_future:
+            first.change = first.change.model_copy(update={"later_vms": True})
+        elif first is not line:
+            first.change = first.change.model_copy(update={"pairs": first.change.pairs + line.change.pairs})
+            first.ending += line.ending
+    return merged.values()

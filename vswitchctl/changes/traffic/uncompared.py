@@ -1,0 +1,44 @@
+"""Name the changes whose effect the comparison of traffic does not fully know."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from vswitchctl.changes.declared.difference import COSMETIC_KEYS
+from vswitchctl.changes.declared.values import format_fields
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.model.views.plan import DeclaredChange
+from vswitchctl.reachability.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
+
+
+def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterator[str]:
+    """Yield a phrase for each change of an existing topology that may affect more traffic than is listed."""
+    for change in changes:
+        if change.cosmetic:
+            continue
+        keys = [field.key.partition(".")[0] for field in change.fields]
+        is_route_of_node = change.kind == "route" and not Section.ROUTERS.has(change.entity)
+        is_new_nic = change.action == "add" and change.kind in ("interface", "port group")
+        # The file does not say what a further network of an exit host contains.
+        is_way_out = change.kind == "route" and "through_host" in keys
+        if change.kind in UNKNOWN_NEIGHBOURS or is_route_of_node or is_way_out:
+            yield f"{change.kind} {change.name}"
+        elif change.action == "change" or is_new_nic:
+            yield from _unknown_keys(change.kind, change.name, keys)
+        elif change.action == "add" and Section.NODES.has(change.entity):
+            yield from _unknown_keys_of_interfaces(change.name, new)
+
+
+def _unknown_keys_of_interfaces(name: str, topology: Topology) -> Iterator[str]:
+    node = topology.nodes[name]
+    if isinstance(node, EndpointNode):
+        for interface, settings in node.interfaces.items():
+            yield from _unknown_keys("interface", f"{name}:{interface}", format_fields(settings, ()))
+
+
+def _unknown_keys(kind: str, name: str, keys: Iterable[str]) -> Iterator[str]:
+    known = {*KNOWN_KEYS.get(kind, "").split(), *COSMETIC_KEYS}
+    unknown = [key for key in dict.fromkeys(keys) if key not in known]
+    if unknown:
+        yield f"{', '.join(unknown)} of {kind} {name}"

@@ -1,0 +1,146 @@
+"""Describe sets of services and of addresses in words."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from itertools import islice
+from typing import Final
+
+from vswitchctl.changes.traffic.reach import NON_IP
+from vswitchctl.model.ip_numbers import ADDRESS_BITS
+from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
+from vswitchctl.reachability.addresses import VERSIONS, address_text, version_of
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import (
+    ALL_ICMP,
+    DHCP_REPLIES,
+    FILTERED,
+    OF_VERSION,
+    PINGS,
+    WHOLE,
+    Packet,
+    reassembled,
+    services,
+)
+from vswitchctl.topology.queries.traffic_classes import PORT_MAX
+
+MAX_ITEMS: Final = 6
+"""A longer list of prefixes or ICMP types is shortened."""
+
+_WITH_PORTS: Final = {name: services(name) for name in PROTOCOLS_WITH_PORTS}
+_OTHER_ICMP: Final = (FILTERED & ALL_ICMP) - PINGS
+_OTHER_PROTOCOLS: Final = FILTERED - ALL_ICMP - Ranges.union(_WITH_PORTS.values())
+_USUAL: Final = (FILTERED & WHOLE) - _OTHER_ICMP - DHCP_REPLIES
+_PROTOCOL_SIZE: Final = PORT_MAX + 1
+
+
+def describe_services(some: Ranges, versions: Collection[int]) -> str:
+    """Return words such as 'icmp, tcp 80,443' or 'all traffic except tcp 22'.
+
+    The IP version is named unless the words apply to all of the given `versions`.
+    """
+    words = {version: ", ".join(list_services(some, version)) for version in VERSIONS}
+    words = {version: text for version, text in words.items() if text}
+    if not words:
+        return "non-IP frames"
+    if len(set(words.values())) == 1 and words.keys() >= set(versions):
+        return next(iter(words.values()))
+    return "; ".join(f"{text} (IPv{version})" for version, text in words.items())
+
+
+def with_way(text: str, way: str) -> str:
+    """Add words such as ' by link-local address' to services, so that they do not read as an exception."""
+    parts = []
+    for part in text.split("; "):  # There is one part for each IP version.
+        included, word, excluded = part.partition(" except ")
+        parts.append(included + way + word + excluded)
+    return "; ".join(parts)
+
+
+def list_services(some: Ranges, version: int) -> list[str]:
+    """Return an item such as 'tcp 80,443' for each protocol of one IP version."""
+    own = (some - NON_IP) & OF_VERSION[version]
+    whole = own & WHOLE
+    fragmented = reassembled(own) - whole
+    return _list_whole(whole, version) + [f"fragmented {item}" for item in _list_whole(fragmented, version)]
+
+
+def _list_whole(some: Ranges, version: int) -> list[str]:
+    others = _OTHER_PROTOCOLS & OF_VERSION[version] & WHOLE
+    if 2 * (some & others).size < others.size:
+        return _list_protocols(some, version)
+    missing = _list_protocols((_USUAL & OF_VERSION[version]) - some, version)
+    return [f"all traffic except {', '.join(missing)}" if missing else "all traffic"]
+
+
+def _list_protocols(some: Ranges, version: int) -> list[str]:
+    items = ["icmp"] if some & PINGS else []
+    # Port security decides about the port of DHCP clients, which would leave a gap in most ranges.
+    for port, stop in (DHCP_REPLIES & OF_VERSION[version] & WHOLE).pairs():
+        if port - 1 in some and stop in some:
+            some |= Ranges.one(port)
+    for name, protocol in _WITH_PORTS.items():
+        own = some & protocol
+        if own:
+            is_all = own.size == _PROTOCOL_SIZE
+            items.append(name if is_all else f"{name} {_join_ports(own)}")
+    for start, stop in (some & _OTHER_PROTOCOLS).pairs():
+        items.append(f"ip {_span(Packet.of(start).protocol, Packet.of(stop - 1).protocol)}")
+    types = NOTHING if some & PINGS else some & _OTHER_ICMP
+    if 0 < types.size <= MAX_ITEMS:
+        items.append(f"icmp type {_join_ports(types)}")
+    elif types and not items:
+        items.append("icmp other than ping")
+    return items
+
+
+def _join_ports(some: Ranges) -> str:
+    return ",".join(_span(Packet.of(start).port, Packet.of(stop - 1).port) for start, stop in some.pairs())
+
+
+def _span(first: object, last: object) -> str:
+    return str(first) if first == last else f"{first}-{last}"
+
+
+def describe_addresses(some: Ranges, usable: Ranges) -> str:
+    """Return the prefixes of some addresses, or '' if they are all `usable` ones of their IP versions.
+
+    A prefix may also contain addresses that are not usable.
+    """
+    usable &= Ranges.union(version for version in VERSIONS.values() if version & some)
+    missing = usable - some
+    if not missing:
+        return ""
+    included = _list_first_prefixes(some, missing)
+    excluded = _list_first_prefixes(missing, some)
+    if (len(excluded), missing.size) < (len(included), some.size):
+        return f"any address except {_join_prefixes(excluded)}"
+    return _join_prefixes(included)
+
+
+def _join_prefixes(prefixes: list[str]) -> str:
+    return ", ".join(prefixes[:MAX_ITEMS]) + (" and more" if len(prefixes) > MAX_ITEMS else "")
+
+
+def _list_first_prefixes(some: Ranges, avoided: Ranges) -> list[str]:
+    prefixes: list[str] = []
+    for version in VERSIONS.values():
+        prefixes += islice(_cover(some & version, avoided), MAX_ITEMS + 1)
+    return prefixes
+
+
+def _cover(some: Ranges, avoided: Ranges) -> Iterator[str]:
+    """Yield the fewest prefixes that contain some addresses of one IP version, but no avoided one."""
+    if not some:
+        return
+    host_bits = (some.edges[0] ^ (some.edges[-1] - 1)).bit_length()
+    start = some.edges[0] >> host_bits << host_bits
+    stop = start + (1 << host_bits)
+    avoided &= Ranges((start, stop))
+    if avoided == NOTHING:
+        length = ADDRESS_BITS[version_of(start)] - host_bits
+        yield f"{address_text(start)}/{length}" if host_bits else address_text(start)
+        return
+    middle = (start + stop) // 2
+    yield from _cover(some & Ranges((start, middle)), avoided)
+    yield from _cover(some & Ranges((middle, stop)), avoided)

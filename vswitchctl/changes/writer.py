@@ -1,0 +1,136 @@
+"""Apply, confirm, roll back and destroy topologies, and change single nodes, ACLs and groups."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from vswitchctl.changes.cluster_progress import ClusterOperations
+from vswitchctl.changes.controller_access import guarding_controllers
+from vswitchctl.changes.plan import Planner
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest
+from vswitchctl.diagnostics.inventory.observed import ObservedService
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.intent.full_replica import Database, read_including
+from vswitchctl.intent.text_rows import EncryptedText
+from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.model.state.intent import Unconfirmed
+from vswitchctl.model.topology import count_of
+from vswitchctl.model.views.entities import GenerationView
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.operations import OperationView
+from vswitchctl.text.plurals import counted
+
+
+class TopologyWriter:
+    """Stores topology changes, and returns operations that track their progress on the hosts.
+
+    The class is thread-safe.
+    """
+
+    def __init__(
+        self,
+        store: Database,
+        inventory: ObservedService,
+        planner: Planner,
+        operations: ClusterOperations,
+        journal: Journal,
+    ) -> None:
+        self._store = store
+        self._inventory = inventory
+        self._planner = planner
+        self._operations = operations
+        self._journal = journal
+
+    def apply(
+        self,
+        request: ChangeRequest,
+        *,
+        expected_generation: int | None = None,
+        confirm: int | None = None,
+        text: EncryptedText | None = None,
+    ) -> OperationView:
+        """Store a change, and return without waiting for the hosts to configure it.
+
+        With `confirm=N`, the change is rolled back unless the user confirms it within N seconds. `text` is
+        the file from which the document was parsed.
+
+        Raises Outdated if the stored version is not `expected_generation` (0 for a new topology). Also
+        raises the errors of `Planner.check` and of `IntentDatabase.commit`.
+        """
+        # An ACL or a group needs no device, and neither does the removal of a node.
+        if isinstance(request, DocumentRequest) or (isinstance(request, NodeRequest) and request.document):
+            self._planner.check(request)
+        before = read_including(self._store, request.name).get(request.name) if confirm else None
+        unconfirmed_topologies = {change.topology for change in self._store.unconfirmed()}
+        operation = self._write(request, expected_generation=expected_generation, confirm=confirm, text=text)
+        is_new = before is None or before.generation != operation.generation
+        # If the generation stays the same, only a change that was already unconfirmed has a deadline.
+        if confirm is not None and (is_new or operation.topology in unconfirmed_topologies):
+            message = (
+                f"generation {operation.generation} of topology {operation.topology} will be rolled back in "
+                f"{counted(confirm, 'second')} unless you confirm it"
+            )
+            self._record_event(
+                EventKind.CONFIRMATION_AWAITED, operation.topology, operation.generation, message
+            )
+        return operation
+
+    def _write(self, request: ChangeRequest, **options: Any) -> OperationView:
+        """Store a change, and return an operation that tracks it. `TopologyWrite` has the options."""
+        size = count_of(request.document.topology) if isinstance(request, DocumentRequest) else None
+        prepare = guarding_controllers(partial(self._planner.prepare, request))
+        write = TopologyWrite(request.name, prepare, size, **options)
+        since = self._operations.moment()
+        stored = self._store.commit(write)
+        kind: Final = "rollback" if write.rolled_back_to else "apply"
+        return self._operations.begin(kind, stored, since, self._inventory.is_silent)
+
+    def _record_event(self, kind: EventKind, topology: str, generation: int, message: str) -> None:
+        self._journal.record(NewEvent(kind, message, topology, "", {"generation": generation}))
+
+    def confirm(self, topology: str, *, expected_generation: int | None = None) -> GenerationView:
+        """Confirm a topology's pending change. Raises NotFound if there is none, and Outdated."""
+        generation = self._store.confirm(topology, expected_generation=expected_generation).generation
+        message = f"generation {generation} of topology {topology} is confirmed"
+        self._record_event(EventKind.CONFIRMATION_GIVEN, topology, generation, message)
+        return next(entry for entry in self._inventory.history(topology) if entry.generation == generation)
+
+    def roll_back_unconfirmed(self, waiting: Unconfirmed) -> OperationView:
+        """Undo a change that was not confirmed in time.
+
+        Raises NotFound or Outdated if the change has already been confirmed or replaced.
+        """
+        name = waiting.topology
+        expected = waiting.generation
+        if not waiting.back:
+            return self.destroy(name, expected_generation=expected, unconfirmed=True)
+        request = DocumentRequest(self._inventory.past(name, waiting.back), is_checked=False)
+        return self._write(
+            request, expected_generation=expected, rolled_back_to=waiting.back, unconfirmed=True
+        )
+
+    def rollback(
+        self, topology: str, generation: int, *, expected_generation: int | None = None
+    ) -> OperationView:
+        """Restore an earlier version (generation) of a topology by storing it as the newest version.
+
+        Raises NotFound if the history lacks the requested version. Can also raise the same errors as `apply`.
+        """
+        document = self._inventory.past(topology, generation)
+        request = DocumentRequest(document, older_versions=lambda: [document.topology])
+        self._planner.check(request)
+        return self._write(request, expected_generation=expected_generation, rolled_back_to=generation)
+
+    def destroy(
+        self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False
+    ) -> OperationView:
+        """Delete a topology, and return without waiting for the hosts to remove its resources.
+
+        `unconfirmed` is true if a new topology is deleted because the user did not confirm it in time. Raises
+        NotFound and Outdated.
+        """
+        stored = self._inventory.stored(name)
+        since = self._operations.moment()
+        deleted = self._store.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
+        return self._operations.destroy(deleted or stored, since)  # `stored` can lag behind the database.

@@ -1,0 +1,275 @@
+"""Decide which open connections a change would cut.
+
+The rules and the translations are checked by the functions that end connections after the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from typing import Final
+
+from vswitchctl.changes.rewiring import Rewiring
+from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
+from vswitchctl.features.conntrack.outdated_translations import Translations, translations
+from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
+from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
+from vswitchctl.model.document.nodes import external_bridges
+from vswitchctl.model.document.topology import Expect
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
+from vswitchctl.model.state.intent import Stored, zone_entity
+from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.reachability.addresses import parse_address
+from vswitchctl.reachability.check import decide_assertions
+from vswitchctl.reachability.ranges import NOTHING
+from vswitchctl.topology.queries.number_holders import holder_of
+
+FIRST_CLIENT_PORT: Final = 32768
+"""If the switch missed the start of a connection, it takes a port from this number up for the client's."""
+
+MAX_PATHS: Final = 200
+"""A host decides at most this many combinations of a client, a server and a port."""
+
+_Path = tuple[str, str, str, int]
+"""A client, a server, a protocol and a port."""
+
+
+def keeps_zone(before: Stored, after: Stored, user: str, successor: str) -> bool:
+    """Check whether an interface or a router keeps its conntrack entries."""
+    if user not in before.zones or before.zones[user] != after.zones.get(successor):
+        return False
+    former = holder_of(before.topology, zone_entity(user))
+    return holder_of(after.topology, zone_entity(successor)).continues(former)
+
+
+def find_abandoned_networks(rewiring: Rewiring) -> list[str]:
+    """Return the removed networks in which undeclared machines may be, behind an uplink or a Linux bridge."""
+    if not rewiring.removed_leaves:
+        return []
+    nodes = rewiring.old.nodes
+    carried = set[str | None]()
+    for node in nodes.values():
+        if isinstance(node, Uplink):
+            carried.update(node.trunk, [node.network])
+    return sorted(
+        name for name in rewiring.removed_leaves if name in carried or external_bridges(nodes, name)
+    )
+
+
+def _abandoned_subnets(rewiring: Rewiring) -> list[IPv4Network | IPv6Network]:
+    networks = rewiring.old.networks
+    names = find_abandoned_networks(rewiring)
+    return [ip_network(subnet) for name in names for subnet in networks[name].subnets]
+
+
+def _has_undeclared_end_in(connection: OpenConnection, subnets: Sequence[IPv4Network | IPv6Network]) -> bool:
+    """Check only the undeclared ends, because a declared one may have the same address in another network."""
+    sockets = connection.sockets
+    for end, address in (connection.client, sockets.source), (connection.server, sockets.destination):
+        if not end and any(ip_address(address) in subnet for subnet in subnets):
+            return True
+    return False
+
+
+class Verdicts:
+    """Sorts connections into those that are `cut`, those that are `doubtful`, and the rest."""
+
+    def __init__(
+        self, before: Stored, after: Stored | None, rewiring: Rewiring, connections: Sequence[OpenConnection]
+    ) -> None:
+        self._before = before
+        self._after = after
+        self._rewiring = rewiring
+        self._keeps_zone_cache: dict[str, bool] = {}
+        self.cut: dict[Sockets, OpenConnection] = {}
+        self.doubtful: dict[Sockets, OpenConnection] = {}
+        abandoned = _abandoned_subnets(rewiring)
+        for connection in connections:
+            if self._loses_end(connection) or self._loses_translation(connection):
+                self.cut.setdefault(connection.sockets, connection)
+            elif abandoned and _has_undeclared_end_in(connection, abandoned):
+                self.doubtful[connection.sockets] = connection
+        self._check_peers(self._remaining(connections))
+        self._check_rules(self._remaining(connections))
+        self._check_paths(self._remaining(connections))
+        # A connection that is certainly cut is no longer doubtful.
+        self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
+
+    def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
+        return [connection for connection in connections if connection.sockets not in self.cut]
+
+    def _loses_end(self, connection: OpenConnection) -> bool:
+        sockets = connection.sockets
+        sides = (connection.client, sockets.source), (connection.server, sockets.destination)
+        return any(end and self._rewiring.loses_address(end, address) for end, address in sides)
+
+    @cached_property
+    def _translations(self) -> dict[str, Translations | None]:
+        rewiring = self._rewiring
+        found = {}
+        for name in rewiring.old.routers:
+            rules = translations(rewiring.new, rewiring.router_after(name) or "")
+            found[name] = None if rules is None else rules.replacing(rewiring.old)
+        return found
+
+    def _loses_translation(self, connection: OpenConnection) -> bool:
+        """Check whether a change of NAT certainly cuts a connection. If it only may, record the doubt."""
+        router = connection.router
+        if not router or not connection.entry.translated:
+            return False
+        rules = self._translations[router]
+        if rules is None:
+            return True
+        if not rules.has(connection.entry):
+            if not _server_can_reopen(rules, connection.entry):
+                return True
+            self.doubtful[connection.sockets] = connection
+        successor = Section.ROUTERS.id(self._rewiring.router_after(router) or "")
+        if self._forgets(Section.ROUTERS.id(router), successor, connection.entry):
+            # The client's next packet may restore the same translation, unless the server sends first.
+            self.doubtful[connection.sockets] = connection
+        return False
+
+    def _forgets(self, router: str, successor: str, entry: Connection) -> bool:
+        """Check whether the entry is flushed from a router's zone, with the whole zone or with its subnet."""
+        if self._keeps_zone(router, successor):
+            return False
+        if self._after is None or self._before.zones.get(router) != self._after.zones.get(successor):
+            return True
+        former = holder_of(self._before.topology, zone_entity(router))
+        holder = holder_of(self._after.topology, zone_entity(successor))
+        if not holder.is_same_object(former):
+            return True
+        return entry.concerns(holder.reassigned_subnets(former))
+
+    def _keeps_zone(self, user: str, successor: str) -> bool:
+        if user not in self._keeps_zone_cache:
+            self._keeps_zone_cache[user] = self._after is not None and keeps_zone(
+                self._before, self._after, user, successor
+            )
+        return self._keeps_zone_cache[user]
+
+    def _check_peers(self, connections: Sequence[OpenConnection]) -> None:
+        """Find the connections whose packets no longer go to the peer, because its address is taken."""
+        taken = TakenAddresses(self._rewiring)
+        for connection in connections:
+            sockets = connection.sockets
+            sides = (
+                (connection.client, connection.server, sockets.destination),
+                (connection.server, connection.client, sockets.source),
+            )
+            for end, peer, peer_address in sides:
+                if not end:
+                    continue
+                network = self._rewiring.interfaces[end].network
+                address = parse_address(peer_address)
+                is_claimed = not peer and address in taken.claimed.get(network, NOTHING)
+                if not peer and address in taken.routed_inside.get(network, NOTHING):
+                    self.cut.setdefault(sockets, connection)
+                elif is_claimed or address in taken.by_other_interface.get(end, NOTHING):
+                    self.doubtful[sockets] = connection
+
+    def _check_rules(self, connections: Sequence[OpenConnection]) -> None:
+        """Cut each connection that the new ACLs of one of its interfaces deny.
+
+        If the interface loses its conntrack entries, the switch must guess which side began the connection.
+        Each possible guess is a reading, and the connection is cut only if all readings are denied.
+        """
+        zones: dict[str, int] = {}
+        readings_by_connection: list[tuple[OpenConnection, list[Connection]]] = []
+        for connection in connections:
+            for end, mark in ((connection.client, FROM_PORT), (connection.server, 0)):
+                settings = self._rewiring.settings_after(end) if end else None
+                if settings is None or not settings.enforced_acls:
+                    continue
+                successor = self._rewiring.successor(end) or end
+                zone = zones.setdefault(successor, len(zones))  # Any unique number serves as the zone.
+                if not self._keeps_zone(end, successor):
+                    readings_by_connection.append(
+                        (connection, _guessed_readings(connection.sockets, zone, mark))
+                    )
+                elif end == connection.end:
+                    readings_by_connection.append((connection, [connection.entry._replace(zone=zone)]))
+        ends = {zone: end for end, zone in zones.items()}
+        all_readings = [reading for _, readings in readings_by_connection for reading in readings]
+        denied = set(find_revoked_connections(self._rewiring.new, ends, all_readings))
+        for connection, readings in readings_by_connection:
+            if denied.issuperset(readings):
+                self.cut.setdefault(connection.sockets, connection)
+
+    def _check_paths(self, connections: Sequence[OpenConnection]) -> None:
+        """Cut the connections whose endpoints are certainly connected before the change, but not after it."""
+        rewiring = self._rewiring
+        by_path = self._group_by_path(connections)
+        if not by_path:
+            return
+        successors = [
+            (rewiring.successor(client) or "", rewiring.successor(server) or "", protocol, port)
+            for client, server, protocol, port in by_path
+        ]
+        outcomes = zip(_decide(rewiring.old, list(by_path)), _decide(rewiring.new, successors), strict=True)
+        for on_path, (old_status, new_status) in zip(by_path.values(), outcomes, strict=True):
+            by_sockets = {connection.sockets: connection for connection in on_path}
+            if old_status == "holds" and new_status == "broken":
+                self.cut.update(by_sockets)
+            elif new_status != "holds":
+                self.doubtful.update(by_sockets)
+
+    def _group_by_path(self, connections: Sequence[OpenConnection]) -> dict[_Path, list[OpenConnection]]:
+        """Group the disturbed connections whose path can be decided. Record any doubt about the others."""
+        by_path: dict[_Path, list[OpenConnection]] = {}
+        for connection in connections:
+            client, server, sockets = connection.client, connection.server, connection.sockets
+            if self._rewiring.disturbed.isdisjoint((client, server)):
+                continue
+            path = client, server, sockets.protocol, sockets.destination_port
+            has_ports = sockets.protocol in ("tcp", "udp", "sctp")
+            is_decidable = client and server and has_ports and not connection.router
+            is_within_limit = path in by_path or len(by_path) < MAX_PATHS
+            if is_decidable and is_within_limit:
+                by_path.setdefault(path, []).append(connection)
+            elif self._may_lose_path(client) or self._may_lose_path(server):
+                self.doubtful[sockets] = connection
+        return by_path
+
+    def _may_lose_path(self, end: str) -> bool:
+        rewiring = self._rewiring
+        return bool(end) and (
+            rewiring.interfaces[end].network in rewiring.rerouted or rewiring.changes_network(end)
+        )
+
+
+def _server_can_reopen(rules: Translations, entry: Connection) -> bool:
+    """Check whether an inside server's next packet may get the translation that a removed forward had.
+
+    The router takes that packet for an outbound connection, and keeps its source port if possible.
+    """
+    if entry.translated != ("dst",) or entry.original.destination_port != entry.reply.source_port:
+        return False
+    return rules.has(entry._replace(original=entry.reply, reply=entry.original))
+
+
+def _guessed_readings(sockets: Sockets, zone: int, mark: int) -> list[Connection]:
+    """Return the ways in which the switch may read a connection whose beginning it has not seen."""
+    forward = Ends(sockets.source, sockets.destination, sockets.source_port, sockets.destination_port)
+    backward = Ends(sockets.destination, sockets.source, sockets.destination_port, sockets.source_port)
+    as_opened = Connection(sockets.protocol, forward, backward, zone, mark=mark)
+    as_reversed = Connection(sockets.protocol, backward, forward, zone, mark=mark ^ FROM_PORT)
+    is_high_client = sockets.source_port >= FIRST_CLIENT_PORT
+    is_high_server = sockets.destination_port >= FIRST_CLIENT_PORT
+    if sockets.protocol != "tcp" or is_high_client == is_high_server:
+        return [as_opened, as_reversed]
+    return [as_opened if is_high_client else as_reversed]
+
+
+def _decide(topology: Topology, paths: Sequence[_Path]) -> list[str]:
+    """Return the status of the assertion `always` for each path."""
+    assertions = [
+        {"from": {"interface": client}, "to": {"interface": server}, "protocol": protocol, "ports": [port]}
+        for client, server, protocol, port in paths
+    ]
+    expect = Expect.model_validate({"always": assertions})
+    outcomes = decide_assertions(topology.model_copy(update={"expect": expect}))
+    return [outcome.status for outcome in outcomes.values()]
