@@ -15,11 +15,10 @@ from vswitchctl.api.dependencies import MAX_WAITING_THREADS
 from vswitchctl.api.fan_out import Alone, Peers
 from vswitchctl.api.host import Host
 from vswitchctl.api.host_proxy import Relay
-from vswitchctl.api.http.access_control import Guard, calls_of
-from vswitchctl.api.http.head import HeadAsGet
-from vswitchctl.api.http.idempotency import IdempotencyKeys
-from vswitchctl.api.http.limits import ApiLimits, BodyLimit
-from vswitchctl.api.http.unknown_names import RefuseUnknownNames
+from vswitchctl.api.middleware.access_control import Guard, calls_of
+from vswitchctl.api.middleware.head import HeadAsGet
+from vswitchctl.api.middleware.idempotency import IdempotencyKeys
+from vswitchctl.api.middleware.unknown_names import RefuseUnknownNames
 from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import (
     acl_audits,
@@ -54,6 +53,7 @@ from vswitchctl.api.routes import (
 )
 from vswitchctl.api.routes.events import SharedSubscription
 from vswitchctl.api.routes.metrics import ApiMetrics, CountRequests
+from vswitchctl.http_server.limits import ApiLimits, BodyLimit
 from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService
 

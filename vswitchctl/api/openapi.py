@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from vswitchctl.api.dependencies import PREFIX
-from vswitchctl.api.http.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH, READ_ONLY_POST_SUFFIXES
+from vswitchctl.api.middleware.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH, READ_ONLY_POST_SUFFIXES
 from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.api.roles import Calls

@@ -14,7 +14,7 @@ from fastapi import Depends, Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
-from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
+from vswitchctl.api.middleware.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response
 from vswitchctl.api.request_findings import request_findings
 from vswitchctl.api.routes.operations import wait_for_end

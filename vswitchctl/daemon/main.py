@@ -8,7 +8,6 @@ import threading
 from contextlib import ExitStack, closing
 from functools import partial
 
-from vswitchctl.api.http.tls import TlsFiles, peer_address
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.daemon.host_name import NameKeeper, settle_name
 from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
@@ -25,6 +24,7 @@ from vswitchctl.drivers.processes.supervisor import Supervisor
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.feature import load_hooks
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.http_server.tls import TlsFiles, peer_address
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import FullReplica
 from vswitchctl.intent.reporter import Reporter

@@ -14,9 +14,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from vswitchctl import config_file
-from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address, peer_address
 from vswitchctl.daemon import launch
 from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.http_server.tls import TlsFiles, bind_tcp, parse_address, peer_address
 from vswitchctl.membership.setup import OUTSIDE_ADDRESSES, check_own_address, source_address
 from vswitchctl.pki import authority
 from vswitchctl.pki.directory import Directory

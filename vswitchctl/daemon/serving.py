@@ -11,9 +11,7 @@ from functools import partial
 
 from vswitchctl.api.app import create_app
 from vswitchctl.api.host import Host
-from vswitchctl.api.http.limits import limits_of
-from vswitchctl.api.http.server import Tcp, serve
-from vswitchctl.api.http.tls import TlsFiles
+from vswitchctl.api.server import Tcp, serve
 from vswitchctl.api.status import find_watched_problems
 from vswitchctl.changes.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.cluster.backup_record import expect_backups
@@ -34,6 +32,8 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.http_server.limits import limits_of
+from vswitchctl.http_server.tls import TlsFiles
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reporter import Reporter

@@ -13,7 +13,6 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
-from vswitchctl.api.http.tls import PEER_PORT
 from vswitchctl.cluster.known_members import Hints
 from vswitchctl.cluster.members import QUORUM_TIMEOUT, Cluster
 from vswitchctl.cluster.raft_addresses import read_addresses, replace_addresses
@@ -22,6 +21,7 @@ from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, Forbidden, NotFound, Unreachable, UserError
+from vswitchctl.http_server.tls import PEER_PORT
 from vswitchctl.membership import decisions
 from vswitchctl.membership.agent import Agent, possible_contacts
 from vswitchctl.membership.client import request_grant

@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 from ipaddress import ip_address
 
-from vswitchctl.api.http.tls import parse_address, peer_address
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.records import ClusterRecord, Location
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
+from vswitchctl.http_server.tls import parse_address, peer_address
 from vswitchctl.membership.credentials import read_if_present, write_if_changed
 from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.recovery import saved_intent

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from vswitchctl.api.http.limits import Buckets, Slots, site_of
-from vswitchctl.api.http.tls import bind_tcp
 from vswitchctl.cluster.records import Roster
 from vswitchctl.errors import Forbidden, VswitchctlError
+from vswitchctl.http_server.limits import Buckets, Slots, site_of
+from vswitchctl.http_server.tls import bind_tcp
 from vswitchctl.membership.clocks import NO_CHECK_TIME
 from vswitchctl.membership.credentials import Credentials
 from vswitchctl.membership.issuer import Issuer

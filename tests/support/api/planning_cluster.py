@@ -21,7 +21,7 @@ from tests.support.samples.prepared import basis_of
 from vswitchctl import __version__
 from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
-from vswitchctl.api.http.access_control import calls_of
+from vswitchctl.api.middleware.access_control import calls_of
 from vswitchctl.changes.plan import Planner
 from vswitchctl.cluster.api_errors import Reply, error_from_response
 from vswitchctl.compiler.compile import Compiler

@@ -18,7 +18,7 @@ from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.rest import by_socket
 from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
-from vswitchctl.api.http.server import ApiServer
+from vswitchctl.api.server import ApiServer
 from vswitchctl.pki.tokens import TokenService
 
 DEADLINE = 30.0

@@ -16,9 +16,9 @@ from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.served_api import DEADLINE, http_client, running
 from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
-from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.api.http.server import ApiServer, Tcp
-from vswitchctl.api.http.tls import TlsFiles
+from vswitchctl.api.server import ApiServer, Tcp
+from vswitchctl.http_server.limits import ApiLimits
+from vswitchctl.http_server.tls import TlsFiles
 from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki import authority

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.api.problems import RULE, problem
 from tests.support.api.served_api import DEADLINE, Served, document, http_client
-from vswitchctl.api.http import idempotency
-from vswitchctl.api.http.limits import MAX_BODY_BYTES
+from vswitchctl.api.middleware import idempotency
+from vswitchctl.http_server.limits import MAX_BODY_BYTES
 
 
 def put(api: Served, description: str = "", **headers: str) -> httpx.Response:

@@ -21,11 +21,11 @@ from tests.support.api.served_api import http_client, running, topology
 from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import settled
-from vswitchctl.api.http.server import ApiServer
-from vswitchctl.api.http.tls import peer_address
+from vswitchctl.api.server import ApiServer
 from vswitchctl.cli.main import run as type_command
 from vswitchctl.cluster.api_errors import Reply, unreachable_hosts
 from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, UserError, VswitchctlError
+from vswitchctl.http_server.tls import peer_address
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import to_part

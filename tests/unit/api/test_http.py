@@ -12,7 +12,6 @@ import pytest
 
 from tests.support.api.problems import RULE, problem
 from tests.support.api.served_api import DEADLINE, Served, document, topology
-from vswitchctl.api.http.limits import MAX_BODY_BYTES
 from vswitchctl.errors import (
     ApplyError,
     Conflict,
@@ -23,6 +22,7 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
+from vswitchctl.http_server.limits import MAX_BODY_BYTES
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView

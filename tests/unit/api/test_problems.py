@@ -21,9 +21,9 @@ import pytest
 from tests.support.api.served_api import DEADLINE, document
 from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.api import problems
-from vswitchctl.api.http.limits import MAX_BODY_BYTES, ApiLimits
-from vswitchctl.api.http.protocol import PeerCheckedProtocol
 from vswitchctl.errors import ApplyError, InternalError, Unreachable, VswitchctlError
+from vswitchctl.http_server.limits import MAX_BODY_BYTES, ApiLimits
+from vswitchctl.http_server.protocol import PeerCheckedProtocol
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.tokens import Role
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import served_tls
-from vswitchctl.api.http.limits import MAX_VIEWER_BODY_BYTES, ApiLimits, Buckets, Slots, limits_of, site_of
-from vswitchctl.api.http.turns import WAITING_TURN, Turns
+from vswitchctl.api.middleware.turns import WAITING_TURN, Turns
+from vswitchctl.http_server.limits import MAX_VIEWER_BODY_BYTES, ApiLimits, Buckets, Slots, limits_of, site_of
 from vswitchctl.model.views.api_requests import ORIGIN_HEADER
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.settings import Settings

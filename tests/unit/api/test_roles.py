@@ -20,8 +20,8 @@ from tests.support.api.served_api import new_app
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import fill
 from vswitchctl.api.dependencies import PREFIX
-from vswitchctl.api.http.access_control import calls_of
-from vswitchctl.api.http.limits import ApiLimits
+from vswitchctl.api.middleware.access_control import calls_of
+from vswitchctl.http_server.limits import ApiLimits
 from vswitchctl.model.views.tokens import Role
 
 ROOT = ("/openapi.json", "/metrics", "/stats/")

@@ -17,8 +17,8 @@ from tests.support.api.served_api import DEADLINE, document, http_client, new_ap
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.paths import short_directory
 from tests.support.waiting import until
-from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.api.http.server import ApiServer
+from vswitchctl.api.server import ApiServer
+from vswitchctl.http_server.limits import ApiLimits
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.tokens import Role
 

@@ -16,11 +16,11 @@ from tests.support.api.served_api import new_app
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import OTHER, SHARED, fill, traced
 from vswitchctl.api.dependencies import HostDep
-from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.errors import Forbidden, NotFound
+from vswitchctl.http_server.peer import Peer
 from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status

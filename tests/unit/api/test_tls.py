@@ -17,11 +17,11 @@ import pytest
 from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.served_api import DEADLINE, document, new_app
 from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
-from vswitchctl.api.http.peer import Peer
-from vswitchctl.api.http.server import ApiServer, Tcp
-from vswitchctl.api.http.sessions import Sessions
-from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address
+from vswitchctl.api.middleware.sessions import Sessions
+from vswitchctl.api.server import ApiServer, Tcp
 from vswitchctl.errors import Conflict, UserError
+from vswitchctl.http_server.peer import Peer
+from vswitchctl.http_server.tls import TlsFiles, bind_tcp, parse_address
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki import authority

@@ -18,7 +18,7 @@ import pytest
 
 from tests.support.api.served_api import DEADLINE, document, http_client, new_app, running, served_api
 from tests.support.paths import short_directory
-from vswitchctl.api.http.server import ApiServer, PeerCheckedProtocol, bind_socket
+from vswitchctl.api.server import ApiServer, PeerCheckedProtocol, bind_socket
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import SOCKET_PATH_MAX
 
@@ -26,7 +26,7 @@ SERVE = """
 import sys
 from pathlib import Path
 from tests.support.api.served_api import new_app
-from vswitchctl.api.http.server import serve
+from vswitchctl.api.server import serve
 
 serve(new_app(), Path(sys.argv[1]), ready=lambda: print("ready", flush=True))
 print("ended", flush=True)

@@ -15,7 +15,7 @@ from tests.support.api.served_api import document, new_app
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import fill
 from vswitchctl.api.dependencies import PREFIX
-from vswitchctl.api.http.access_control import calls_of
+from vswitchctl.api.middleware.access_control import calls_of
 from vswitchctl.api.roles import Call
 from vswitchctl.api.route_inputs import PLAN_ROUTES
 from vswitchctl.model.views.capture import CaptureRequest

@@ -8,10 +8,10 @@ from tests.support.api.served_tls import served_tls
 from tests.support.api.shared_host import fill
 from tests.support.samples.changed_shop import stored
 from vswitchctl import __version__
-from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.errors import Conflict
+from vswitchctl.http_server.limits import ApiLimits
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.topology import load_text
 

@@ -17,7 +17,7 @@ from fastapi import FastAPI
 from tests.support.api.command_line import COMMAND, CommandLine, Result, plain, read_all, terminal
 from tests.support.api.served_api import DEADLINE, Served, running, served_api
 from tests.support.paths import short_directory
-from vswitchctl.api.http.server import ApiServer
+from vswitchctl.api.server import ApiServer
 from vswitchctl.cli.common.document import MAX_YAML_BYTES, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
 from vswitchctl.topology.loading.marked_data import MAX_BYTES

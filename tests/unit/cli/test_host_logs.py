@@ -20,7 +20,7 @@ from tests.support.api.served_api import DEADLINE, Served, running
 from tests.support.paths import short_directory
 from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import Alone
-from vswitchctl.api.http.server import ApiServer
+from vswitchctl.api.server import ApiServer
 from vswitchctl.cli.common.durations import parse_since
 from vswitchctl.client import Client
 from vswitchctl.cluster.api_errors import Reply

@@ -11,7 +11,7 @@ import pytest
 from tests.support.api.command_line import CommandLine, Result, plain
 from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
 from tests.support.api.shared_host import fill
-from vswitchctl.api.http.limits import ApiLimits
+from vswitchctl.http_server.limits import ApiLimits
 from vswitchctl.model.views.tokens import Role
 
 api = tls_api

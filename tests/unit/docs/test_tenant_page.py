@@ -13,7 +13,7 @@ from tests.support.api.roles import TABLE, V
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import fill
 from tests.support.paths import ROOT
-from vswitchctl.api.http.limits import ApiLimits
+from vswitchctl.http_server.limits import ApiLimits
 
 PAGE = ROOT / "docs/how-to/allow-remote-access.md"
 

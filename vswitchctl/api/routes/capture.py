@@ -14,7 +14,7 @@ from fastapi.responses import StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_thread
-from vswitchctl.api.http.access_control import AUDIT
+from vswitchctl.api.middleware.access_control import AUDIT
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.roles import access

@@ -7,7 +7,7 @@ from typing import Annotated
 from fastapi import Path, Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep
-from vswitchctl.api.http.conditional import (
+from vswitchctl.api.middleware.conditional import (
     ETAG_RESPONSES,
     MAX_GENERATION,
     ConditionDep,

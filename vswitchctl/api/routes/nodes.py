@@ -9,7 +9,7 @@ from pydantic_core import to_json
 
 from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.host import Host
-from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
+from vswitchctl.api.middleware.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanRequest
 from vswitchctl.api.plan_all_hosts import Brief, planned

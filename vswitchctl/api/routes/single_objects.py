@@ -8,7 +8,7 @@ from fastapi import Request, Response
 from pydantic import TypeAdapter
 
 from vswitchctl.api.dependencies import InventoryDep
-from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
+from vswitchctl.api.middleware.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound

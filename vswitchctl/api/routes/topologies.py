@@ -12,7 +12,7 @@ from fastapi import Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep, InventoryDep, TokensDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep
-from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
+from vswitchctl.api.middleware.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.peer_plans import PlanBodyDep, PlanRequest
 from vswitchctl.api.plan_all_hosts import Brief, planned

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from fastapi import Query, Response
 
 from vswitchctl.api.dependencies import HostDep
-from vswitchctl.api.http.conditional import MAX_GENERATION
+from vswitchctl.api.middleware.conditional import MAX_GENERATION
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_validation import stored_standalone_nodes

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from starlette.types import Message, Send
 
-from vswitchctl.api.http.peer import Peer
+from vswitchctl.http_server.peer import Peer
 from vswitchctl.model.views.tokens import Caller
 from vswitchctl.pki.tokens import TokenService
 

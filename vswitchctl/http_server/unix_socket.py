@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from vswitchctl.api.http.peer import Peer
 from vswitchctl.errors import Conflict, UserError
+from vswitchctl.http_server.peer import Peer
 from vswitchctl.settings import SOCKET_PATH_MAX, answers
 
 UCRED = struct.Struct("=iII")

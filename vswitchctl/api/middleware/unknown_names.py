@@ -17,8 +17,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from vswitchctl.api.http.idempotency import replay_body
-from vswitchctl.api.http.limits import unread
+from vswitchctl.api.middleware.idempotency import replay_body
 from vswitchctl.api.problems import (
     MAX_UNKNOWN_NAMES,
     UNCLEAR_VALUE,
@@ -31,6 +30,7 @@ from vswitchctl.api.roles import Call
 from vswitchctl.api.route_inputs import Place
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.compiler.gc_pause import without_collecting
+from vswitchctl.http_server.limits import unread
 from vswitchctl.text.surrogates import SURROGATE_REMEDY, find_surrogates
 
 MAX_BYTES_ON_EVENT_LOOP = 64 * 1024

@@ -16,10 +16,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from vswitchctl.api.http.limits import ApiLimits, Slots, site_of
-from vswitchctl.api.http.peer import Peer
-from vswitchctl.api.http.protocol import BoundedProtocol
-from vswitchctl.api.http.tls import AlertingContext
+from vswitchctl.http_server.limits import ApiLimits, Slots, site_of
+from vswitchctl.http_server.peer import Peer
+from vswitchctl.http_server.protocol import BoundedProtocol
+from vswitchctl.http_server.tls import AlertingContext
 
 ACCEPT_RETRY_INTERVAL = 1.0
 """The delay in seconds before accept() is retried after a shortage of descriptors or memory.

@@ -23,7 +23,7 @@ from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from vswitchctl.api.dependencies import in_thread
-from vswitchctl.api.http.conditional import Condition
+from vswitchctl.api.middleware.conditional import Condition
 from vswitchctl.api.problems import URN, http_problem, problem_response
 from vswitchctl.api.write_replies import OPERATION_CALLBACK_KEY, Write
 from vswitchctl.errors import NotFound

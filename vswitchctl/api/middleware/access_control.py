@@ -20,13 +20,13 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from vswitchctl.api.dependencies import in_thread
 from vswitchctl.api.fan_out import waits
-from vswitchctl.api.http.limits import ApiLimits, Buckets, Slots, site_of, unread
-from vswitchctl.api.http.peer import Peer
-from vswitchctl.api.http.sessions import Sessions
-from vswitchctl.api.http.turns import Turns
+from vswitchctl.api.middleware.sessions import Sessions
+from vswitchctl.api.middleware.turns import Turns
 from vswitchctl.api.problems import URN, problem_of, problem_response
 from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
+from vswitchctl.http_server.limits import ApiLimits, Buckets, Slots, site_of, unread
+from vswitchctl.http_server.peer import Peer
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.api_requests import ACTING, ORIGIN_HEADER, USER_HEADER, USER_NAME

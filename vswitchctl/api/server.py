@@ -23,14 +23,14 @@ from typing import Any, NamedTuple
 import uvicorn
 from fastapi import FastAPI
 
-from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.api.http.listener import Acceptor, Listener, tcp_peer
-from vswitchctl.api.http.peer import Peer
-from vswitchctl.api.http.protocol import BoundedProtocol, PeerCheckedProtocol
-from vswitchctl.api.http.tls import TlsFiles, bind_tcp
-from vswitchctl.api.http.unix_socket import bind_socket, identity, locked, unix_peer
 from vswitchctl.api.problems import problem_of, problem_response
 from vswitchctl.errors import RetryableError
+from vswitchctl.http_server.limits import ApiLimits
+from vswitchctl.http_server.listener import Acceptor, Listener, tcp_peer
+from vswitchctl.http_server.peer import Peer
+from vswitchctl.http_server.protocol import BoundedProtocol, PeerCheckedProtocol
+from vswitchctl.http_server.tls import TlsFiles, bind_tcp
+from vswitchctl.http_server.unix_socket import bind_socket, identity, locked, unix_peer
 from vswitchctl.runtime.time_scale import scaled
 
 

@@ -17,9 +17,9 @@ from typing import Any
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from vswitchctl.api.http.limits import MAX_DISCARDED_BYTES, MIN_BODY_RATE, ApiLimits
-from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.problems import MEDIA_TYPE
+from vswitchctl.http_server.limits import MAX_DISCARDED_BYTES, MIN_BODY_RATE, ApiLimits
+from vswitchctl.http_server.peer import Peer
 from vswitchctl.model.views.common import Problem
 
 _log = logging.getLogger(__name__)
