@@ -21,9 +21,9 @@ from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.cluster.records import ClusterRecord, Contact, Location
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
+from vswitchctl.hosts.maintenance.database_member import MAX_HANDOVERS, DatabaseMember
 from vswitchctl.intent.client import DATABASE_TIMEOUT
 from vswitchctl.intent.schema_file import DATABASE
-from vswitchctl.maintenance.database_member import MAX_HANDOVERS, DatabaseMember
 from vswitchctl.model.faults import Fault
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings

@@ -11,8 +11,8 @@ from tests.support.database.clients import connect, lans
 from tests.support.waiting import until
 from vswitchctl.drivers.ovsdb.transaction import GRACE_TIMEOUT, MAX_TIMEOUT_FACTOR
 from vswitchctl.errors import Unreachable
+from vswitchctl.hosts.membership.worker import MembershipWorker
 from vswitchctl.intent.connection import PROBE_INTERVAL_MS
-from vswitchctl.membership.worker import MembershipWorker
 from vswitchctl.settings import Settings
 
 __all__ = ["connect"]

@@ -19,15 +19,15 @@ from tests.support.database.joined_nic_hosts import DOMAIN, MAC, JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
+from vswitchctl.hosts.recovery.dead_hosts import Verdict
 from vswitchctl.intent.joined_nic_notes import LOCK, VETO, Note, veto_note
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
-from vswitchctl.recovery.dead_hosts import Verdict
-from vswitchctl.recovery.finished_migrations import FinishedMigrations
-from vswitchctl.recovery.release import release_vm
 from vswitchctl.topology.load import load_text
+from vswitchctl.vms.recovery.finished_migrations import FinishedMigrations
+from vswitchctl.vms.recovery.release import release_vm
 
 TOPOLOGY = """
 name: site

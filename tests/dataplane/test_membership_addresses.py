@@ -13,11 +13,11 @@ from vswitchctl.cluster.known_members import KnownMembers
 from vswitchctl.cluster.raft_addresses import replace_addresses
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, Forbidden, UserError
-from vswitchctl.membership import decisions
-from vswitchctl.membership.address_change import AddressChange
-from vswitchctl.membership.client import request_grant
-from vswitchctl.membership.messages import Grant
-from vswitchctl.membership.setup import join_cluster
+from vswitchctl.hosts.membership import decisions
+from vswitchctl.hosts.membership.address_change import AddressChange
+from vswitchctl.hosts.membership.client import request_grant
+from vswitchctl.hosts.membership.messages import Grant
+from vswitchctl.hosts.membership.setup import join_cluster
 from vswitchctl.pki import authority, pem
 from vswitchctl.settings import Settings
 

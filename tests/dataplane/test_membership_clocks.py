@@ -21,12 +21,12 @@ from tests.support.waiting import until
 from vswitchctl.diagnostics.doctor.certificates import certificate_faults
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Forbidden, Unreachable, UserError
-from vswitchctl.membership import server, worker
-from vswitchctl.membership.agent import Agent
-from vswitchctl.membership.client import request_grant
-from vswitchctl.membership.credentials import Credentials
-from vswitchctl.membership.setup import join_cluster
-from vswitchctl.membership.store import RosterStore
+from vswitchctl.hosts.membership import server, worker
+from vswitchctl.hosts.membership.agent import Agent
+from vswitchctl.hosts.membership.client import request_grant
+from vswitchctl.hosts.membership.credentials import Credentials
+from vswitchctl.hosts.membership.setup import join_cluster
+from vswitchctl.hosts.membership.store import RosterStore
 from vswitchctl.pki import authority, pem
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings

@@ -10,11 +10,11 @@ import pytest
 
 from tests.support.database.only_member import SUBNET, Member
 from vswitchctl.errors import Forbidden, Unreachable
-from vswitchctl.membership.administration import Administration
-from vswitchctl.membership.agent import Agent
-from vswitchctl.membership.client import request_grant
-from vswitchctl.membership.coordinator import Coordinator
-from vswitchctl.membership.server import MAX_JOIN_BURST
+from vswitchctl.hosts.membership.administration import Administration
+from vswitchctl.hosts.membership.agent import Agent
+from vswitchctl.hosts.membership.client import request_grant
+from vswitchctl.hosts.membership.coordinator import Coordinator
+from vswitchctl.hosts.membership.server import MAX_JOIN_BURST
 from vswitchctl.pki import authority, pem
 
 pytestmark = pytest.mark.default

@@ -18,9 +18,9 @@ from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
 from vswitchctl.intent import reservations
 from vswitchctl.intent.reserved_nics import reserve_host_addresses
 from vswitchctl.model.state.joined_nics import JoiningNic
-from vswitchctl.recovery.release import release_vm
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text
+from vswitchctl.vms.recovery.release import release_vm
 
 WEB = "web: {tenant: red, subnets: 10.1.0.0/24, range: 10.1.0.101-10.1.0.104, libvirt: lan}"
 NARROW = f"""

@@ -9,7 +9,7 @@ from itertools import pairwise
 from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.waiting import until
 from vswitchctl.features.libvirt_networks.joined_nic_reports import SETTLED
-from vswitchctl.migration.result import RECORD_TIMEOUT
+from vswitchctl.vms.migration.result import RECORD_TIMEOUT
 
 HOSTS = ("hv1", "hv2", "hv3")
 

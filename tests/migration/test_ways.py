@@ -9,7 +9,7 @@ from tests.support.migration.guests import INTENT, GuestLab
 from tests.support.migration.records import recorded
 from tests.support.waiting import PATIENCE, until
 from vswitchctl.model.views.migrations import Outcome
-from vswitchctl.recovery.restarted_vms import PRUNE_INTERVAL
+from vswitchctl.vms.recovery.restarted_vms import PRUNE_INTERVAL
 
 
 def test_the_daemon_of_the_host_it_goes_to_was_away_meanwhile(hosts: GuestLab) -> None:

@@ -13,7 +13,7 @@ from tests.support.lab.addresses import raft_addresses, replace_address, set_add
 from tests.support.lab.faults import no_packet_lost
 from tests.support.lab.labs import Lab
 from tests.support.waiting import until
-from vswitchctl.membership.join_token import decode_token
+from vswitchctl.hosts.membership.join_token import decode_token
 from vswitchctl.pki import authority, pem
 
 pytestmark = pytest.mark.timeout(900)

@@ -25,7 +25,7 @@ from tests.support.waiting import until
 from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME
 from vswitchctl.lab.lab import LABS
 from vswitchctl.model.state.migrated_vms import CLUSTER
-from vswitchctl.recovery.finished_migrations import SEAL_INTERVAL
+from vswitchctl.vms.recovery.finished_migrations import SEAL_INTERVAL
 
 PKI = "/var/lib/vswitchctl/pki"
 HOSTS = ("hv1", "hv2", "hv3")

@@ -16,7 +16,7 @@ from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
-from vswitchctl.membership.join_token import JoinToken
+from vswitchctl.hosts.membership.join_token import JoinToken
 
 stack = fresh_stack
 

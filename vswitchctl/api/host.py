@@ -41,22 +41,22 @@ from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.dns_rules.views import LearnedAddressService
 from vswitchctl.features.links.holds import LinkHolds
 from vswitchctl.features.qos.views import QosCounterService
+from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.intent.full_replica import Database, read_including
-from vswitchctl.maintenance.service import Maintenance
-from vswitchctl.migration.destination_check import DestinationCheck, read_uplink_mtus
-from vswitchctl.migration.forwarding import RemoteMigrations
-from vswitchctl.migration.source_host import find_source_host
-from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.observation.capture.service import CaptureService
 from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.recovery.health import list_recovery_checks
-from vswitchctl.recovery.service import Recovery
 from vswitchctl.settings import Settings
 from vswitchctl.vms.inventory import VmService
+from vswitchctl.vms.migration.destination_check import DestinationCheck, read_uplink_mtus
+from vswitchctl.vms.migration.forwarding import RemoteMigrations
+from vswitchctl.vms.migration.source_host import find_source_host
+from vswitchctl.vms.migration.start import MigrationStarter
+from vswitchctl.vms.recovery.health import list_recovery_checks
+from vswitchctl.vms.recovery.service import Recovery
 
 
 class Host:

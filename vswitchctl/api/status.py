@@ -25,9 +25,8 @@ from vswitchctl.diagnostics.health.status_subject import Subject
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.audited import audited_in_site
+from vswitchctl.hosts.maintenance.absence import excuse_absences
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.maintenance.absence import excuse_absences
-from vswitchctl.migration.cut_off_vms import name_cut_off_vms
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import View
@@ -37,6 +36,7 @@ from vswitchctl.model.views.inventory import HostView, PartView
 from vswitchctl.model.views.status import ProblemView, StatusView
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
+from vswitchctl.vms.migration.cut_off_vms import name_cut_off_vms
 
 DOCTOR_TIMEOUT: Final = scaled(30.0)
 

@@ -26,7 +26,7 @@ from vswitchctl.errors import NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
-    from vswitchctl.membership.status import MembershipView
+    from vswitchctl.hosts.membership.status import MembershipView
     from vswitchctl.settings import Settings
 
 SETTLE_TIMEOUT: Final = scaled(120.0)
@@ -66,8 +66,8 @@ def init(
     from vswitchctl.cluster.ports import describe_ports, member_sockets
     from vswitchctl.daemon import launch
     from vswitchctl.drivers.host_firewall import describe_opening_ports
-    from vswitchctl.membership.database_role import DatabaseRole
-    from vswitchctl.membership.setup import create_cluster
+    from vswitchctl.hosts.membership.database_role import DatabaseRole
+    from vswitchctl.hosts.membership.setup import create_cluster
 
     settings = create_cluster(context.local_settings(ctx), address)
     launch.restart(settings, lambda _: None)
@@ -109,7 +109,7 @@ def invite(
     previous invitation.
     """
     from vswitchctl.cli.token import parse_lifetime
-    from vswitchctl.membership.administration import Administration
+    from vswitchctl.hosts.membership.administration import Administration
 
     deadline = int(time.time()) + parse_lifetime(expires)
     token = Administration(context.local_settings(ctx)).invite(name, deadline, eligible=eligible).encode()
@@ -158,8 +158,8 @@ def join(
     """
     from vswitchctl.cluster.members import check_reachable
     from vswitchctl.daemon import launch
-    from vswitchctl.membership.join_token import decode_token
-    from vswitchctl.membership.setup import join_cluster
+    from vswitchctl.hosts.membership.join_token import decode_token
+    from vswitchctl.hosts.membership.setup import join_cluster
     from vswitchctl.model.document.ovsdb_addresses import member_address
 
     previous = context.local_settings(ctx)
@@ -212,7 +212,7 @@ def set_address(
     members' addresses, so invite a waiting host again if all of them have changed.
     """
     from vswitchctl.daemon import launch
-    from vswitchctl.membership.address_change import AddressChange
+    from vswitchctl.hosts.membership.address_change import AddressChange
 
     old_settings = context.local_settings(ctx)
     change = AddressChange(old_settings, address, _parse_members(members or []))
@@ -259,8 +259,8 @@ def _parse_members(texts: list[str]) -> dict[str, str]:
 
 def _wait_until_ready(settings: Settings, timeout: float) -> None:
     """Wait until this host works at its new address. Raises Unreachable."""
-    from vswitchctl.membership.database_role import configured_location
-    from vswitchctl.membership.status import wait_for
+    from vswitchctl.hosts.membership.database_role import configured_location
+    from vswitchctl.hosts.membership.status import wait_for
 
     new_address = str(configured_location(settings).ip)
 
@@ -292,7 +292,7 @@ def status(
 
     To check the networks instead, use 'vswitchctl status'.
     """
-    from vswitchctl.membership.status import wait_for
+    from vswitchctl.hosts.membership.status import wait_for
 
     view = wait_for(context.local_settings(ctx), lambda view: not view.problems, timeout if wait else 0)
     if json:
@@ -337,7 +337,7 @@ def remove(
     Run this command on another member. The cluster replaces the CA of the hosts. If the host has ever been a
     member, the cluster also replaces the CA of the members. The networks keep forwarding packets.
     """
-    from vswitchctl.membership.administration import Administration
+    from vswitchctl.hosts.membership.administration import Administration
 
     settings = context.local_settings(ctx)
     administration = Administration(settings)
@@ -375,7 +375,7 @@ def _confirm_removal(name: str, yes: bool) -> None:
 
 def _wait_for_rotation(settings: Settings, timeout: float) -> list[str]:
     """Wait until the old CA is retired, and return the warnings about the cluster. Raises Unreachable."""
-    from vswitchctl.membership.status import wait_for
+    from vswitchctl.hosts.membership.status import wait_for
 
     view = wait_for(settings, lambda view: not view.rotating, timeout)
     if view.rotating:

@@ -64,7 +64,7 @@ def import_libvirt(
     bridges and physical LANs of the host. Applying the file changes nothing, unless you use --plug.
     """
     from vswitchctl.model.topology import Topology
-    from vswitchctl.vms.import_linux_bridges import plug_single_host
+    from vswitchctl.vms.importing.linux_bridges import plug_single_host
 
     with context.client(ctx) as client:
         if not all_hosts:
@@ -141,7 +141,7 @@ def import_hosts(
 def _merge_and_write(
     parts: Mapping[str, Topology], name: str, output: Path | None, json: bool, *, plug: bool
 ) -> None:
-    from vswitchctl.vms.import_hosts import join_hosts
+    from vswitchctl.vms.importing.hosts import join_hosts
 
     topology, notes = join_hosts(parts, name, plug=plug)
     _write_topology(topology, output, json)

@@ -3,7 +3,7 @@
 A daemon that replies with an error is running but unhealthy. A failover must not wait for an unhealthy
 daemon. A host must stay in the database as long as its daemon is running.
 
-A silent daemon does not mean that its host is dead. `recovery/dead_hosts.py` decides that.
+A silent daemon does not mean that its host is dead. `hosts/recovery/dead_hosts.py` decides that.
 """
 
 from __future__ import annotations

@@ -66,7 +66,7 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
 
 def _is_alone_in_cluster(settings: Settings) -> bool:
     """Check whether this host is the only one of its cluster, as it is after `cluster init`."""
-    from vswitchctl.membership.store import RosterStore  # A normal start does not wait for this import.
+    from vswitchctl.hosts.membership.store import RosterStore  # A normal start does not wait for this import.
 
     store = RosterStore(settings)
     return IntentServer(settings).clustered and store.exists() and set(store.read().hosts) == {settings.host}

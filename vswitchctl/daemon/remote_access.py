@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import hashes
 from vswitchctl import config_file
 from vswitchctl.daemon import launch
 from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.hosts.membership.setup import OUTSIDE_ADDRESSES, check_own_address, source_address
 from vswitchctl.http_server.tls import TlsFiles, bind_tcp, parse_address, peer_address
-from vswitchctl.membership.setup import OUTSIDE_ADDRESSES, check_own_address, source_address
 from vswitchctl.pki import authority
 from vswitchctl.pki.directory import Directory
 from vswitchctl.runtime.time_scale import scaled

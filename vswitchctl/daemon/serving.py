@@ -32,17 +32,13 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.hosts.maintenance.service import Maintenance
+from vswitchctl.hosts.membership.runtime import start_membership
 from vswitchctl.http_server.limits import limits_of
 from vswitchctl.http_server.tls import TlsFiles
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reporter import Reporter
-from vswitchctl.maintenance.service import Maintenance
-from vswitchctl.membership.runtime import start_membership
-from vswitchctl.migration.arrived_vms import ArrivedVms
-from vswitchctl.migration.coordinator import MigrationCoordinator
-from vswitchctl.migration.history import MigrationHistory
-from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
@@ -50,6 +46,10 @@ from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext,
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.settings import Settings
+from vswitchctl.vms.migration.arrived_vms import ArrivedVms
+from vswitchctl.vms.migration.coordinator import MigrationCoordinator
+from vswitchctl.vms.migration.history import MigrationHistory
+from vswitchctl.vms.migration.incoming_connections import ConnectionReceiver
 
 
 def serve_api(

@@ -1,1 +1,1 @@
-"""List the VMs of libvirt, attach and detach their NICs, and import the VMs as a topology."""
+"""List, import and migrate VMs, and reconnect those that were restarted on another host."""

@@ -42,8 +42,8 @@ from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, 
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.vms.import_lans import with_lans
-from vswitchctl.vms.import_topology import discover
+from vswitchctl.vms.importing.lans import with_lans
+from vswitchctl.vms.importing.topology import discover
 
 AUTOSTART_TIMEOUT = scaled(1.0)
 """The number of seconds that `vswitchctl doctor` waits for libvirt to report its autostart settings.

@@ -12,14 +12,14 @@ from unittest.mock import patch
 
 from vswitchctl.cluster.records import Contact, Location
 from vswitchctl.drivers.processes.intent_server import IntentServer
-from vswitchctl.membership.administration import Administration
-from vswitchctl.membership.client import request_join
-from vswitchctl.membership.credentials import Credentials
-from vswitchctl.membership.join_token import JoinToken
-from vswitchctl.membership.messages import Grant, Request
-from vswitchctl.membership.server import MembershipServer
-from vswitchctl.membership.setup import create_cluster
-from vswitchctl.membership.store import RosterStore
+from vswitchctl.hosts.membership.administration import Administration
+from vswitchctl.hosts.membership.client import request_join
+from vswitchctl.hosts.membership.credentials import Credentials
+from vswitchctl.hosts.membership.join_token import JoinToken
+from vswitchctl.hosts.membership.messages import Grant, Request
+from vswitchctl.hosts.membership.server import MembershipServer
+from vswitchctl.hosts.membership.setup import create_cluster
+from vswitchctl.hosts.membership.store import RosterStore
 from vswitchctl.pki import authority
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import Settings

@@ -14,7 +14,7 @@ from tests.support.installed.site import (
     source_address,
 )
 from tests.support.waiting import until
-from vswitchctl.recovery.saved_intent import SAVE_INTERVAL
+from vswitchctl.hosts.recovery.saved_intent import SAVE_INTERVAL
 
 
 def start_one_host_after_a_power_cut(site: Site) -> None:

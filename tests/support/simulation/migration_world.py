@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.topology.queries.current_hosts import find_current_host, find_last_move
+from vswitchctl.vms.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
 
 HOSTS = ("hv1", "hv2", "hv3")
 

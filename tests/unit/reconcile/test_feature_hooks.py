@@ -15,16 +15,16 @@ from vswitchctl.reconcile.feature_hooks import (
     create_host_settings,
 )
 from vswitchctl.reconcile.host_setting import HostSetting
-from vswitchctl.recovery.service import Recovery
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
+from vswitchctl.vms.recovery.service import Recovery
 
 
 def feature_subclasses(base: type) -> set[type]:
     return {
         subclass
         for subclass in base.__subclasses__()
-        if subclass.__module__.startswith((FEATURES_PACKAGE, "vswitchctl.recovery"))
+        if subclass.__module__.startswith((FEATURES_PACKAGE, "vswitchctl.vms.recovery"))
     }
 
 

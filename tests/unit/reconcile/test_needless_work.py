@@ -18,7 +18,6 @@ from vswitchctl.diagnostics.telemetry.derive_events import derive_events
 from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.intent.scope import Scope, monitor_conditions
-from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.intent import Stored
@@ -28,6 +27,7 @@ from vswitchctl.reconcile.device_pass import DevicePass
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.queries.number_holders import holder_of
+from vswitchctl.vms.migration.incoming_connections import ConnectionReceiver
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,6 @@ from vswitchctl.features.lan.mac_announcements import LanEntries, _find_entries
 from vswitchctl.features.lan.shared_routers import find_failover_orders, shared_routers
 from vswitchctl.features.nat.udp_timeouts import zones_with_nat
 from vswitchctl.features.routing.moved_addresses import holders
-from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.derived import DerivedCache
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
@@ -33,6 +32,7 @@ from vswitchctl.reconcile.loop import is_switch_over
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.current_hosts import apply_migrations
 from vswitchctl.topology.queries.infrastructure import infrastructure
+from vswitchctl.vms.migration.vm_states import VmStateReader
 
 LAST_PASS: Any = SimpleNamespace(desired=SimpleNamespace(flows={"br0", "br1", "br2"}))
 

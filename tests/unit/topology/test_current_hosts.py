@@ -10,7 +10,6 @@ import pytest
 from tests.support.samples.moving_vm import NIC, topology
 from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
-from vswitchctl.migration.history import count_port_flows
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
@@ -21,6 +20,7 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import beginning
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.topology.queries.current_hosts import apply_migrations
+from vswitchctl.vms.migration.history import count_port_flows
 
 
 def bridge_of(*moves: tuple[str, int, str], base: str = "br1") -> str:

@@ -18,9 +18,6 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.migration.forwarding import RemoteMigrations, check_forwarded_uris
-from vswitchctl.migration.result import with_warnings
-from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
@@ -28,6 +25,9 @@ from vswitchctl.model.views.vms import (
     MigrationProgress,
     MigrationRequest,
 )
+from vswitchctl.vms.migration.forwarding import RemoteMigrations, check_forwarded_uris
+from vswitchctl.vms.migration.result import with_warnings
+from vswitchctl.vms.migration.start import MigrationStarter
 
 router = noun_router("vms")
 

@@ -14,11 +14,11 @@ from tests.support.database.joined_nic_hosts import DOMAIN, MAC, JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.features.libvirt_networks import joined_nic_reports
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import find_declared_switches
+from vswitchctl.vms.migration.state_machine import Guest, GuestState, desired_reports
 
 __all__ = ["connect"]
 

@@ -1,0 +1,45 @@
+"""A host in maintenance may be switched off, so do not report its silence as a problem or raise an alert."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from vswitchctl.hosts.maintenance.transit import find_transit
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at
+from vswitchctl.model.topology import Namespace, Tun, Vm
+from vswitchctl.model.views.health import host_cause
+from vswitchctl.model.views.status import HostInMaintenance, StatusView
+from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED
+from vswitchctl.topology.similar_names import list_some
+
+
+def excuse_absences(status: StatusView, maintenance: Collection[str], intent: Intent) -> StatusView:
+    """List the hosts in maintenance. An absence stays a problem if other hosts lose traffic through it."""
+    problems = {problem.cause: problem for problem in status.problems}
+    excused = set[str]()
+    hosts = []
+    for host in sorted(maintenance):
+        is_absent = host_cause(host) in problems
+        topologies = [stored for stored in intent.values() if host in stored.hosts] if is_absent else []
+        if is_absent and not any(_forwards_for_others(stored, host) for stored in topologies):
+            excused.add(host_cause(host))
+        offline = sorted(_endpoints_on(topologies, host))
+        reason = f"host {host} does not reply" if is_absent else f"host {host} is running"
+        if offline:
+            reason += f", and has these VMs and namespaces: {list_some(offline)}"
+        hosts.append(HostInMaintenance(name=host, reachable=not is_absent, reason=reason))
+    remaining = tuple(problem for problem in status.problems if problem.cause not in excused)
+    return status.model_copy(
+        update={"problems": remaining, "healthy": not remaining, "maintenance": tuple(hosts)}
+    )
+
+
+def _forwards_for_others(stored: Stored, host: str) -> bool:
+    return any(find_transit(stored, host, NONE_FAILED))
+
+
+def _endpoints_on(topologies: Collection[Stored], host: str) -> Iterator[str]:
+    for stored in topologies:
+        for name in nodes_at(stored, host):
+            if type(stored.topology.nodes[name]) in (Vm, Namespace, Tun):
+                yield name

@@ -1,0 +1,75 @@
+"""Determine the migration state of network namespaces that move between hosts.
+
+The state comes from the database, because libvirt does not track namespaces.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Set
+from functools import cache
+
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.migrated_vms import Arrival, Move
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
+from vswitchctl.topology.queries.current_hosts import find_current_host, find_declared_switches
+from vswitchctl.vms.migration.state_machine import Guest, GuestState
+
+
+def migrating_namespaces(
+    host: str,
+    sent: Mapping[tuple[str, str], str],
+    moves: Collection[Move],
+    coming: Set[tuple[str, str]],
+    documents: Mapping[str, Topology],
+    intent: Intent,
+    made: Collection[Owner],
+) -> Iterator[Guest]:
+    """Yield the state of each namespace that has migrated or is about to migrate.
+
+    - `sent` maps each departing namespace to its destination host.
+    - `coming` contains the namespaces that are migrating to this host. It is needed because `moves` omits a
+      namespace that has returned to its original host.
+    - `documents` contains the topologies as their files declare them.
+    - `intent` contains the topologies with each migrated node on its current host.
+    - `made` contains the links whose ports exist on this host.
+    """
+    declared_switches = cache(lambda name: find_declared_switches(documents[name]))
+    moved = {(move.topology, move.node) for move in moves}
+    for name, node in sorted(moved | sent.keys() | coming):
+        topology = documents.get(name)
+        if topology is None:
+            continue
+        namespace = topology.nodes.get(node)
+        if not isinstance(namespace, Namespace):
+            continue
+        if not namespace.movable:  # Omitting it makes this host delete its record of the migration.
+            continue
+        node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
+        home = placement(topology).get(node, "")
+        base = declared_switches(name).get(node, "")
+        state = GuestState.ABSENT
+        arrivals = tuple[Arrival, ...]()
+        if find_current_host(node_moves, home, base) == host:
+            state = GuestState.RUNNING
+            destination = sent.get((name, node))
+            if destination is not None and destination != host:
+                state = GuestState.LEAVING
+                arrivals = (Arrival(destination, name, node, ported=True, running=True),)
+        current = intent[name].topology
+        links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
+        ported = all(Owner(name, Section.LINKS.id(link_name(link))) in made for link in links)
+        yield Guest(
+            topology=name,
+            node=node,
+            home=home,
+            base=base,
+            state=state,
+            ported=ported,
+            moves=node_moves,
+            arrivals=arrivals,
+            tenant=namespace.tenant,
+            hosts=topology.hosts,
+        )
