@@ -12,6 +12,7 @@ from vswitchctl.changes.progress import Operations
 from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.changes.writer import TopologyWriter
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.capture.service import CaptureService
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
 from vswitchctl.diagnostics.doctor.findings import Doctor
@@ -31,6 +32,7 @@ from vswitchctl.diagnostics.telemetry.rates import CounterService
 from vswitchctl.diagnostics.tracing.dns_names import look_up_here
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
 from vswitchctl.diagnostics.tracing.trace import TraceService
+from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.acl.audit.service import AuditService
@@ -45,8 +47,6 @@ from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.observation.capture.service import CaptureService
-from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import Settings

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from vswitchctl.diagnostics.capture.stream import CaptureStream
 from vswitchctl.model.views.capture import CaptureRequest
-from vswitchctl.observation.capture.stream import CaptureStream
 
 
 class MemoryCaptures:

@@ -27,6 +27,7 @@ from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRe
 from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.allocation import allocate_tags
@@ -79,7 +80,6 @@ from vswitchctl.model.views.vms import (
     NicRequest,
     VmView,
 )
-from vswitchctl.observation.traffic.views import TrafficService
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.similar_names import suggest_name

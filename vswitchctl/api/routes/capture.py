@@ -19,10 +19,10 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
+from vswitchctl.diagnostics.capture.stream import CaptureStream
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
 from vswitchctl.model.views.tokens import Role
-from vswitchctl.observation.capture.stream import CaptureStream
 
 router = noun_router("captures")
 

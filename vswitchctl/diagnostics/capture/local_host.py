@@ -6,11 +6,11 @@ import threading
 import time
 from typing import Final
 
+from vswitchctl.diagnostics.capture.stream import CaptureStream
+from vswitchctl.diagnostics.capture.target import Target
 from vswitchctl.drivers.tcpdump.process import KILL_TIMEOUT, Device, Tcpdump, find_device
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.model.views.capture import CaptureRequest
-from vswitchctl.observation.capture.stream import CaptureStream
-from vswitchctl.observation.capture.target import Target
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 

@@ -8,15 +8,15 @@ from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import Final
 
+from vswitchctl.diagnostics.capture.local_host import LocalCapture
+from vswitchctl.diagnostics.capture.remote_host import RemoteCapture
+from vswitchctl.diagnostics.capture.stream import CaptureStream
+from vswitchctl.diagnostics.capture.target import Target, find_target
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.identifiers import split_qualified_name
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.capture import CaptureRequest
-from vswitchctl.observation.capture.local_host import LocalCapture
-from vswitchctl.observation.capture.remote_host import RemoteCapture
-from vswitchctl.observation.capture.stream import CaptureStream
-from vswitchctl.observation.capture.target import Target, find_target
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 

@@ -13,13 +13,13 @@ import httpx
 
 from vswitchctl.cluster.api_errors import error_from_response
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter
 from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
-from vswitchctl.observation.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 from vswitchctl.runtime.time_scale import scaled
 
 REPLY_TIMEOUT: Final = scaled(20.0)

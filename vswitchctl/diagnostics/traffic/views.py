@@ -11,12 +11,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 from vswitchctl.diagnostics.tracing.live_drops import MAX_TIME_SHARE
+from vswitchctl.diagnostics.traffic.attribution import Attribution
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView
 from vswitchctl.model.views.trace import DroppedPacket
 from vswitchctl.model.views.traffic import HostTraffic, ObservedTraffic
-from vswitchctl.observation.traffic.attribution import Attribution
 from vswitchctl.runtime.memo import Latest
 
 MAX_ALLOWED_ROWS = 200

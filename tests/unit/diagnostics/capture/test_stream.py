@@ -5,10 +5,10 @@ from base64 import b64decode
 
 import pytest
 
+from vswitchctl.diagnostics.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter, build_file_header
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.views.capture import CaptureRequest
-from vswitchctl.observation.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 
 
 def build_record(length: int) -> bytes:

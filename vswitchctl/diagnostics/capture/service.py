@@ -7,14 +7,14 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.capture.remote_host import RemoteCapture
+from vswitchctl.diagnostics.capture.session import CaptureSession
+from vswitchctl.diagnostics.capture.stream import CaptureStream
+from vswitchctl.diagnostics.capture.target import find_target
 from vswitchctl.drivers.tcpdump.program import check_filter
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.capture import CaptureRequest
-from vswitchctl.observation.capture.remote_host import RemoteCapture
-from vswitchctl.observation.capture.session import CaptureSession
-from vswitchctl.observation.capture.stream import CaptureStream
-from vswitchctl.observation.capture.target import find_target
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import PassStep, Watcher
 

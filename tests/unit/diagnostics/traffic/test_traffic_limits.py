@@ -8,11 +8,11 @@ import pytest
 
 from tests.support.api.served_api import served_api, topology
 from vswitchctl.api.routes import traffic as routes
+from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.trace import DroppedPacket
-from vswitchctl.observation.traffic.views import TrafficService
 
 
 def test_masked_headers_are_not_guessed_and_gaps_are_reported() -> None:
