@@ -6,7 +6,7 @@ from pathlib import Path
 from setuptools import setup
 from setuptools.command.build_py import build_py
 
-bundle = runpy.run_path("vswitchctl/page/bundle.py")
+bundle = runpy.run_path("vswitchctl/web_ui/bundle.py")
 
 
 class BuildWithWebUi(build_py):
@@ -17,7 +17,7 @@ class BuildWithWebUi(build_py):
         # An editable installation runs from the source tree (setuptools, "Creating/Customizing Commands").
         root = Path() if self.editable_mode else Path(self.build_lib)
         try:
-            bundle["install"](root / "vswitchctl/page/static")
+            bundle["install"](root / "vswitchctl/web_ui/static")
         except bundle["BuildError"] as error:
             # Everything else works without the web UI, and `vswitchctl ui` explains how to add it later.
             self.warn(f"this build has no web UI: {error}")

@@ -6,7 +6,7 @@ from markup import escape, page, table
 
 from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES
 from vswitchctl.diagnostics.telemetry.rates import CACHE_INTERVAL
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 SOURCE = "vswitchctl/diagnostics/telemetry/metric_families.py or scripts/manual/metric_page.py"
 

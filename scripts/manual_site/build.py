@@ -14,8 +14,8 @@ from scripts.manual_site.repository import published_files
 
 HERE = Path(__file__).parent
 CHECKOUT = HERE.parents[1]
-SITE = "vswitchctl/page/manual_site"
-ICON = "vswitchctl/page/src/icon.svg"
+SITE = "vswitchctl/web_ui/manual_site"
+ICON = "vswitchctl/web_ui/src/icon.svg"
 CHECKSUM_NAME = "source.sha256"
 
 

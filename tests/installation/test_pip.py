@@ -17,7 +17,7 @@ import pytest
 from tests.support.api.served_api import served_api
 from tests.support.git import commit_all, git
 from tests.support.paths import ROOT
-from vswitchctl.page.bundle import STATIC_DIRECTORY
+from vswitchctl.web_ui.bundle import STATIC_DIRECTORY
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -74,7 +74,7 @@ class Installation:
     def assert_serves_the_web_ui(self) -> None:
         environment = {**os.environ, "PYTHONPATH": str(self.directory)}
         # The test would pass with the checkout's web UI if the command did not run from the installation.
-        assert (self.directory / "vswitchctl/page/static/licenses.txt").is_file()
+        assert (self.directory / "vswitchctl/web_ui/static/licenses.txt").is_file()
         with served_api() as api:
             command = [self.command, "--socket", api.socket, "ui", "--no-browser"]
             with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as ui:

@@ -77,7 +77,7 @@ def test_the_checksums_cover_a_wheel_two_packages_and_their_lists(release: Path)
         expected |= {package.name, package.with_suffix(".cdx.json").name}
     assert set(re.findall(r"(.*): OK", checked)) == expected
     with zipfile.ZipFile(wheel) as archive:
-        built = {"vswitchctl/page/static/main.js", "vswitchctl/page/manual_site/index.html"}
+        built = {"vswitchctl/web_ui/static/main.js", "vswitchctl/web_ui/manual_site/index.html"}
         assert built <= set(archive.namelist())
 
 

@@ -20,13 +20,13 @@ ALLOWED_PATCHES = {
     "vswitchctl/drivers/ovsidl/poll.py": {"ovs.poller.SelectPoll"},  # select(2) fails above descriptor 1023.
     "vswitchctl/drivers/ovsidl/rows.py": {"ovs.db.idl.Row"},  # The original is too slow for 10,000 ports.
     # Only the process of `app run` imports these two. os-ken lacks Ryu's names, and listens on all addresses.
-    "vswitchctl/ryu_apps/aliases.py": {
+    "vswitchctl/app_runner/aliases.py": {
         "os_ken.base.app_manager.RyuApp",
         "os_ken.exception.RyuException",
         "sys.meta_path",
         "sys.modules",
     },
-    "vswitchctl/ryu_apps/manager.py": {
+    "vswitchctl/app_runner/manager.py": {
         "os_ken.controller.ofp_handler.OFPHandler.start",
         "sys.modules",
         "sys.path",

@@ -54,8 +54,8 @@ from vswitchctl.api.routes import (
 from vswitchctl.api.routes.events import SharedSubscription
 from vswitchctl.api.routes.metrics import ApiMetrics, CountRequests
 from vswitchctl.http_server.limits import ApiLimits, BodyLimit
-from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService
+from vswitchctl.web_ui.files import Page
 
 ROUTE_MODULES = (
     map,

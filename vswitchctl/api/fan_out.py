@@ -24,8 +24,8 @@ from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlErro
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import Counted, OnHost, View
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 UNREACHABLE_HEADER_SCHEMA: Final = {
     "description": (

@@ -29,7 +29,7 @@ from vswitchctl.errors import (
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.tokens import Caller
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 MEDIA_TYPE = "application/problem+json"
 URN = "urn:vswitchctl:problem:"

@@ -23,7 +23,7 @@ from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 MAX_OPERATIONS = 256
 """The daemon remembers at most this many operations, and discards the oldest operation first."""

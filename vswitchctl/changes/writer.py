@@ -19,7 +19,7 @@ from vswitchctl.model.topology import count_of
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 class TopologyWriter:

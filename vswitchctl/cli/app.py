@@ -47,8 +47,8 @@ def run(
 
     The apps run unchanged on os-ken until you stop the command. They need neither root nor the daemon.
     """
+    from vswitchctl.app_runner.launch import Options, become_manager, default_address
     from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING, controller_address
-    from vswitchctl.ryu_apps.launch import Options, become_manager, default_address
 
     for file in files:
         if not file.is_file():

@@ -28,8 +28,8 @@ from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.cli.plan import VerboseOption, flow_total, show_plan
 from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.errors import RetryableError, UserError
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client

@@ -19,7 +19,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import binary_stdout, note_line, print_lines, print_record, warning_line
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate

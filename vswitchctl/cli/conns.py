@@ -17,7 +17,7 @@ from vswitchctl.cli.common.output import (
     warning_line,
 )
 from vswitchctl.errors import UserError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.connections import ConnectionView, EndsView

@@ -23,7 +23,7 @@ from vswitchctl.cli.common.output import (
 )
 from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cluster.backup import DatabaseMaintenance

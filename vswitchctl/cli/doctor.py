@@ -11,7 +11,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import cell_of_lines, print_json, print_table, print_text, warning_line
 from vswitchctl.errors import Unreachable
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from rich.console import RenderableType

@@ -14,7 +14,7 @@ from vswitchctl.cli.common.output import note_line, print_document, print_json, 
 from vswitchctl.cli.common.output_file import printed_to, replace_file
 from vswitchctl.cli.common.topology_argument import only_topology, topology_name
 from vswitchctl.errors import UserError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.topology_file import TopologyFileView

@@ -23,7 +23,7 @@ from vswitchctl.cli.common.output import (
     print_views,
 )
 from vswitchctl.errors import UserError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client

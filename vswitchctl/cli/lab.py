@@ -14,7 +14,7 @@ from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOptio
 from vswitchctl.cli.common.output import console, note_line, print_json, print_table, print_text
 from vswitchctl.cli.ui import PortOption, serve_lab_page
 from vswitchctl.errors import ApplyError, NotFound, UserError
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.transport import YamlFile

@@ -26,8 +26,8 @@ from vswitchctl.cli.plan_text import (
 from vswitchctl.cli.plan_warnings import new_warnings
 from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.text.control_characters import escape_line
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.control_characters import escape_line
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from rich.console import Console

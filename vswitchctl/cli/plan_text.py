@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vswitchctl.cli.traffic_summary import group_by_destination, summary_text
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.interruptions import InterruptionView

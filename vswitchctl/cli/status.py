@@ -14,7 +14,7 @@ from vswitchctl.cli.common.topology_argument import FILE_SUFFIXES, is_file, topo
 from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.health_parts import title_of
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.status import PartCount, ProblemView, StatusView

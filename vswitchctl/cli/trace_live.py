@@ -10,7 +10,7 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import console, print_record, print_text
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from rich.table import Table

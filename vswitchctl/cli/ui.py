@@ -96,7 +96,7 @@ def ui(
 def serve_lab_page(lab: Lab, port: int) -> None:
     """Serve the web UI of a lab until Ctrl-C. Requests go to any lab host whose daemon is running."""
     from vswitchctl.lab.lab import API_SOCKET
-    from vswitchctl.page.failover import FailoverTransport
+    from vswitchctl.web_ui.failover import FailoverTransport
 
     _require_built()
     machines = [lab.machine(host) for host in lab.plan.hosts]
@@ -123,7 +123,7 @@ def serve_lab_page(lab: Lab, port: int) -> None:
 
 
 def _build_web_ui() -> None:
-    from vswitchctl.page import bundle
+    from vswitchctl.web_ui import bundle
 
     try:
         bundle.install()
@@ -133,7 +133,7 @@ def _build_web_ui() -> None:
 
 
 def _require_built() -> None:
-    from vswitchctl.page.files import BUILD_REMEDY, MISSING_FILES, is_built
+    from vswitchctl.web_ui.files import BUILD_REMEDY, MISSING_FILES, is_built
 
     if not is_built():
         raise UserError(MISSING_FILES, BUILD_REMEDY)
@@ -145,7 +145,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
     import uvicorn
 
-    from vswitchctl.page.local import ONE_TIME_CODE_PATH, local_page
+    from vswitchctl.web_ui.local import ONE_TIME_CODE_PATH, local_page
 
     # API requests need `key`. The browser that is opened below gets it in exchange for the one-time `code`.
     key = secrets.token_urlsafe(24)

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from vswitchctl.cli.common.output import print_lines
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView, UndoneGeneration

@@ -10,7 +10,7 @@ from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import load_file
 from vswitchctl.cli.common.output import print_findings, print_json, print_lines, print_text
 from vswitchctl.cli.failures_text import describe_failures
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.diagnostics.verification.failures.weak_points import Failures

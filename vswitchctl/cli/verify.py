@@ -10,7 +10,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, error_line, print_json, warning_line
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client

@@ -11,7 +11,7 @@ from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
 from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
 
 if TYPE_CHECKING:

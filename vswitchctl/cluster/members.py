@@ -30,9 +30,9 @@ from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.health import Health
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings, make_private
-from vswitchctl.text.plurals import counted
 
 JOIN_SECONDS: Final = scaled(60.0)
 """The number of seconds that a host may take to receive the whole database when it joins the cluster."""

@@ -41,9 +41,9 @@ from vswitchctl.intent.tables import (
 )
 from vswitchctl.intent.token_replica import TokenReplica
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX
-from vswitchctl.text.plurals import counted
 
 LOG = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from typing import Any, Final
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Topology
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.change_set import (
     SECTIONS,
     ChangeSet,

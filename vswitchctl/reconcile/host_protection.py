@@ -16,7 +16,7 @@ from vswitchctl.model.topology import Uplink
 from vswitchctl.reconcile.protocol import Netlink
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.memo import Latest, Steady
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)

@@ -1,1 +1,1 @@
-"""The background threads, queues, caches, log and timeouts that all parts of the daemon use."""
+"""Helpers for all layers: background threads, queues, caches, the log, timeouts and safe text."""

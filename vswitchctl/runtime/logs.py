@@ -9,7 +9,7 @@ import syslog
 from datetime import UTC, datetime
 from typing import Final, Literal, TextIO
 
-from vswitchctl.text.control_characters import escape_line
+from vswitchctl.runtime.control_characters import escape_line
 
 ABOUT: Final = ("topology", "entity", "bridge", "operation")
 """A log call can pass these keys in `extra=` to name the objects that the message concerns."""

@@ -9,8 +9,8 @@ man -w vswitchctl-apply vswitchctl.conf >/dev/null
 # The package contains the manual, with every page that the installed code refers to.
 pages=$(grep -rhoE --include='*.py' 'docs/[a-z/-]+\.md' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl)
 for page in docs/README.md topologies/site.yaml $pages; do test -s "/usr/share/doc/vswitchctl/$page"; done
-test -s /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/page/static/main.js
-grep -q '^==== preact ' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/page/static/licenses.txt
+test -s /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/web_ui/static/main.js
+grep -q '^==== preact ' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchctl/web_ui/static/licenses.txt
 for file in index.html how-to/install.html search.html sections.js; do test -s "/usr/share/doc/vswitchctl/html/$file"; done
 grep -q '^==== lunr ' /usr/share/doc/vswitchctl/manual-licenses.txt
 test -z "$(find /usr/lib/vswitchctl -name 'mkdocs*')" # Only the build needs the generator.

@@ -18,7 +18,7 @@ SOURCES = (
 )
 """The files and directories from which scripts/package builds the package."""
 
-GENERATED_DIRECTORIES = ("vswitchctl/page/static", "vswitchctl/page/manual_site")
+GENERATED_DIRECTORIES = ("vswitchctl/web_ui/static", "vswitchctl/web_ui/manual_site")
 """The build itself writes into these directories of the source tree."""
 
 

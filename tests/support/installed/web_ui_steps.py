@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx
 
 from tests.support.installed.site import Site
-from vswitchctl.page.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
+from vswitchctl.web_ui.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
 
 
 def load_the_web_ui(site: Site) -> None:

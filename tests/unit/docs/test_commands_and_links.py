@@ -140,7 +140,7 @@ def test_the_pages_that_messages_and_comments_name_exist() -> None:
         (str(path.relative_to(ROOT)), page)
         for path in files
         if {"__pycache__", "static", "node_modules"}.isdisjoint(path.parts)
-        if not path.is_relative_to(ROOT / "vswitchctl/page/manual_site")
+        if not path.is_relative_to(ROOT / "vswitchctl/web_ui/manual_site")
         for page in re.findall(r"\bdocs/[a-z/-]+\.md", path.read_text())
     }
     assert len(named) > 10

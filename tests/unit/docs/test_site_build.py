@@ -76,7 +76,7 @@ def test_every_page_that_the_web_ui_names_exists(manual_site: Path) -> None:
     pattern = re.compile(rf"""(?:/manual/|["'`])((?:{folders})/[\w-]+)(?:\.html)?(?:#([\w-]+))?["'`]""")
     sample = """href="/manual/how-to/a.html#b", "reference/c", `/manual/${page}.html`"""
     assert pattern.findall(sample) == [("how-to/a", "b"), ("reference/c", "")]
-    for source in (ROOT / "vswitchctl/page/src").rglob("*.ts*"):
+    for source in (ROOT / "vswitchctl/web_ui/src").rglob("*.ts*"):
         for name, anchor in pattern.findall(source.read_text()):
             page = manual_site / f"{name}.html"
             assert page.is_file(), f"{source.name} links to {name}"

@@ -33,7 +33,7 @@ from vswitchctl.model.views.api_requests import ACTING, ORIGIN_HEADER, USER_HEAD
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.tokens import CALLER, Caller, Role, tenant_name
 from vswitchctl.pki.tokens import TokenService
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 AUDIT = logging.getLogger("vswitchctl.audit")
 _log = logging.getLogger(__name__)

@@ -31,7 +31,7 @@ from vswitchctl.api.route_inputs import Place
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.http_server.limits import unread
-from vswitchctl.text.surrogates import SURROGATE_REMEDY, find_surrogates
+from vswitchctl.runtime.surrogates import SURROGATE_REMEDY, find_surrogates
 
 MAX_BYTES_ON_EVENT_LOOP = 64 * 1024
 """A larger body is checked in a thread, so that it does not delay other requests."""

@@ -14,8 +14,8 @@ from urllib.parse import quote
 
 import typer
 
+from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.control_characters import escape_line
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client

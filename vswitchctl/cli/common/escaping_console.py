@@ -10,7 +10,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Span, Text
 
-from vswitchctl.text.control_characters import escape_line
+from vswitchctl.runtime.control_characters import escape_line
 
 
 class EscapingConsole(Console):

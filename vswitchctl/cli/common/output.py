@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
 from vswitchctl.errors import UserError
-from vswitchctl.text.control_characters import escape_document, escape_line, escape_markup
+from vswitchctl.runtime.control_characters import escape_document, escape_line, escape_markup
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

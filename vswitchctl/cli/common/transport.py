@@ -20,8 +20,8 @@ from urllib.parse import urlencode
 from vswitchctl.cli.common.http_connection import ConnectError, Connections, Response
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 if TYPE_CHECKING:
     from pydantic import BaseModel, ValidationError

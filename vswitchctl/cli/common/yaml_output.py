@@ -7,7 +7,7 @@ import re
 import yaml
 from pydantic_core import to_jsonable_python
 
-from vswitchctl.text.control_characters import needs_escaping
+from vswitchctl.runtime.control_characters import needs_escaping
 
 
 class _Dumper(yaml.SafeDumper):

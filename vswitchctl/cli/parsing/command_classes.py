@@ -22,7 +22,7 @@ from vswitchctl.cli.parsing.options import (
     take_leading_formats,
 )
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.text.surrogates import find_surrogates
+from vswitchctl.runtime.surrogates import find_surrogates
 
 LEADING_FORMATS: Final = "vswitchctl.leading_formats"
 """The key in `ctx.meta` for the format options that precede the command, as in `vswitchctl --json status`."""

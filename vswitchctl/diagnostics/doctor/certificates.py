@@ -9,7 +9,7 @@ from functools import partial
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.health import Health
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 SECONDS_PER_DAY = 86400
 

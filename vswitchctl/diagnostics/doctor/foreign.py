@@ -12,7 +12,7 @@ from typing import NamedTuple
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
 from vswitchctl.model.views.health import Health
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 _fault = partial(Fault, area="foreign", severity=Health.DEGRADED)
 

@@ -12,7 +12,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, SwitchFacts
 from vswitchctl.model.views.doctor import Area
 from vswitchctl.model.views.health import Health, switch_cause
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 MIN_OVS_VERSION = (3, 1)
 """This is the oldest version of Open vSwitch that vswitchctl supports."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.health import FOREIGN_FLOWS, Health
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 def observe_foreign_flows(snapshot: HealthSnapshot) -> Iterator[Fault]:

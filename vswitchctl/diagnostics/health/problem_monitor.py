@@ -16,9 +16,9 @@ from typing import Final
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.status import ProblemView
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
-from vswitchctl.text.plurals import counted
 
 LOG = logging.getLogger(__name__)
 

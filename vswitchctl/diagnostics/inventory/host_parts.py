@@ -27,8 +27,8 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import EntityStatus, PartView
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 REPLY_TIMEOUT = scaled(5.0)
 """A remote daemon must reply within this many seconds to a simple request, such as a status query."""

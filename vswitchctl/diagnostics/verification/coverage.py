@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.entity_id import Section
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.similar_names import list_some
 
 

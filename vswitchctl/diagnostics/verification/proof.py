@@ -85,8 +85,8 @@ from vswitchctl.reachability.check import stored_assertion_views
 from vswitchctl.reachability.routers import router_models
 from vswitchctl.reachability.ways import Way
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways

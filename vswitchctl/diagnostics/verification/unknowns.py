@@ -12,7 +12,7 @@ from functools import partial
 from vswitchctl.diagnostics.health.foreign_flows import foreign_flow_remedy
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import AssumptionView, UnknownView
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.similar_names import list_some
 
 

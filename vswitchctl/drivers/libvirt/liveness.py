@@ -9,7 +9,7 @@ from concurrent.futures import Future, wait
 import libvirt
 
 from vswitchctl.drivers.libvirt.connection import Connection
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 class LivenessCheck:

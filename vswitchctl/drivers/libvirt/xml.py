@@ -15,7 +15,7 @@ from typing import Final
 
 from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings
 from vswitchctl.model.state.domains import DomainInterface
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 MAX_XML_LENGTH: Final = 4 * 1024 * 1024
 """The maximum number of characters in an XML document.

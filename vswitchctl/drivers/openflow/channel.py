@@ -35,8 +35,8 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.pipeline.app import is_learned_table
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 _REPLIES = frozenset(
     {MessageType.ERROR, MessageType.MULTIPART_REPLY, MessageType.BARRIER_REPLY, MessageType.BUNDLE_CONTROL}

@@ -12,8 +12,8 @@ import ovs.poller
 import ovs.stream
 
 from vswitchctl.drivers.ovsidl.jsonrpc import Connection
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.text.plurals import counted
 
 CONNECT_TIMEOUT_MS = int(scaled(1000))
 

@@ -24,7 +24,7 @@ from vswitchctl.model.views.interruptions import (
     InterruptionView,
     describe_cut,
 )
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 from vswitchctl.topology.queries.routing import next_hop_network, router_of
 from vswitchctl.topology.similar_names import list_some

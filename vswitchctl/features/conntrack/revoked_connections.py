@@ -36,8 +36,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.worker import Worker
-from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import zone_claims
 from vswitchctl.topology.queries.traffic_classes import ECHO

@@ -19,7 +19,7 @@ from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored, zone_entity
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.number_holders import holder_of
 
 TRANSFER_PATH = "/api/v1/connections/leaving"

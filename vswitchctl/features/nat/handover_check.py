@@ -25,8 +25,8 @@ from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.worker import Worker
-from vswitchctl.text.plurals import counted
 
 LOG = logging.getLogger(__name__)
 

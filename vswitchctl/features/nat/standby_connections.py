@@ -49,9 +49,9 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
-from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.number_holders import holder_of
 
 LOG = logging.getLogger(__name__)

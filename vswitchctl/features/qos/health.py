@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 _fault = partial(Fault, area="switch", check="queues")
 

@@ -19,7 +19,7 @@ from vswitchctl.pipeline.tables import (
     STORM,
     UNKNOWN_STORM,
 )
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 def _limit_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:

@@ -32,7 +32,7 @@ from vswitchctl.hosts.membership.store import RosterStore
 from vswitchctl.http_server.limits import Buckets, Slots, site_of
 from vswitchctl.http_server.tls import bind_tcp
 from vswitchctl.pki import pem
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 LOG = logging.getLogger(__name__)
 AUDIT = logging.getLogger("vswitchctl.audit")

@@ -8,7 +8,7 @@ from enum import StrEnum
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 class InterruptionKind(StrEnum):

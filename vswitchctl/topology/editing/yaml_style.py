@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from vswitchctl.text.control_characters import escape_document
+from vswitchctl.runtime.control_characters import escape_document
 from vswitchctl.topology.editing.yaml_layout import Entry, Layout, Node
 from vswitchctl.topology.formats.yaml_source import describe_ambiguity, plain_value
 

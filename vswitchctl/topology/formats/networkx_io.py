@@ -11,7 +11,7 @@ import yaml
 
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Topology
-from vswitchctl.text.control_characters import escape_document, needs_escaping
+from vswitchctl.runtime.control_characters import escape_document, needs_escaping
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.foreign_attributes import ORDER
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links

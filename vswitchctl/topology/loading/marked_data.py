@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from vswitchctl.model.entity_id import Section, entity_id, interface_id
 from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology, link_name
-from vswitchctl.text.surrogates import SURROGATE_REMEDY, find_surrogates
+from vswitchctl.runtime.surrogates import SURROGATE_REMEDY, find_surrogates
 from vswitchctl.topology.document import MAX_FINDINGS, Finding
 
 MAX_BYTES = 16 * 2**20

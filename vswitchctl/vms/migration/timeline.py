@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase, Step, StepView
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.vms.migration.state_machine import Guest, GuestState
 
 PHASE_EVENT_KINDS: Mapping[Phase, EventKind] = {

@@ -12,9 +12,9 @@ from vswitchctl.diagnostics.doctor.bundle.log_lines import from_daemon, from_jou
 from vswitchctl.diagnostics.doctor.bundle.redaction import redact
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.model.views.host_report import LogView
+from vswitchctl.runtime.control_characters import escape_document
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
-from vswitchctl.text.control_characters import escape_document
 
 MAX_LOG_BYTES: Final = 2**20
 """This many bytes are read from the end of each log."""

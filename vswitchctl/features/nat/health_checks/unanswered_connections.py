@@ -25,9 +25,9 @@ from vswitchctl.pipeline.conntrack_text import parse_connection
 from vswitchctl.reconcile.feature_hooks import RuntimeContext
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.runtime.logs import about
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
-from vswitchctl.text.plurals import counted
 from vswitchctl.topology.queries.nat import forward_address
 
 LOG = logging.getLogger(__name__)

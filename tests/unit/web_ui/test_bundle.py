@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from vswitchctl.page import bundle, files
+from vswitchctl.web_ui import bundle, files
 
 
 @pytest.fixture

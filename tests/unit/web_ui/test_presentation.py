@@ -145,7 +145,7 @@ def test_views_and_remedies_link_to_their_pages(open_ui: OpenUi, api: ServedTls)
 
 @pytest.mark.quick
 def test_the_manual_has_every_page_to_which_the_web_ui_links() -> None:
-    source = (ROOT / "vswitchctl/page/src/state/manual.ts").read_text()
+    source = (ROOT / "vswitchctl/web_ui/src/state/manual.ts").read_text()
     pages = set(re.findall(r'"((?:how-to|concepts|reference)/[^"]+)"', source))
     assert "how-to/troubleshoot" in pages
     assert [page for page in sorted(pages) if not (ROOT / "docs" / f"{page}.md").is_file()] == []

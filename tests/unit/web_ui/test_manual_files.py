@@ -10,8 +10,8 @@ import httpx
 import pytest
 
 from tests.support.api.served_tls import ServedTls
-from vswitchctl.page import manual
-from vswitchctl.page.local import local_page
+from vswitchctl.web_ui import manual
+from vswitchctl.web_ui.local import local_page
 
 
 def relayed(path: str) -> httpx.Response:

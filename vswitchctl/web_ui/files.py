@@ -13,9 +13,9 @@ from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vswitchctl.distribution import NPM, install_remedy
-from vswitchctl.page import manual
-from vswitchctl.page.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
-from vswitchctl.page.responses import COMMON_HEADERS, MEDIA_TYPES, PageFile, file_response, load_file
+from vswitchctl.web_ui import manual
+from vswitchctl.web_ui.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
+from vswitchctl.web_ui.responses import COMMON_HEADERS, MEDIA_TYPES, PageFile, file_response, load_file
 
 STATIC = STATIC_DIRECTORY
 PREFIX = "/ui/"

@@ -9,7 +9,7 @@ from pathlib import Path
 from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, Response
 
-from vswitchctl.page.responses import COMMON_HEADERS, MEDIA_TYPES, PageFile, file_response, load_file
+from vswitchctl.web_ui.responses import COMMON_HEADERS, MEDIA_TYPES, PageFile, file_response, load_file
 
 SITE = Path(__file__).parent / "manual_site"
 PREFIX = "/manual/"

@@ -14,10 +14,10 @@ from typing import Any, NoReturn
 from os_ken.controller.controller import datapath_connection_factory
 from os_ken.lib import hub
 
+from vswitchctl.app_runner.launch import Options
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import UNIX
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
-from vswitchctl.ryu_apps.launch import Options
 
 LOG = logging.getLogger(__name__)
 

@@ -10,10 +10,10 @@ import pytest
 
 from tests.support.api.served_api import served_api
 from tests.support.api.served_tls import served_tls
-from vswitchctl.page import files
-from vswitchctl.page.bundle import CHECKSUM_NAME
-from vswitchctl.page.files import STATIC
-from vswitchctl.page.local import local_page
+from vswitchctl.web_ui import files
+from vswitchctl.web_ui.bundle import CHECKSUM_NAME
+from vswitchctl.web_ui.files import STATIC
+from vswitchctl.web_ui.local import local_page
 
 
 def test_files_need_no_token_and_data_does() -> None:

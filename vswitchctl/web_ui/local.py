@@ -20,7 +20,7 @@ from starlette.responses import JSONResponse, RedirectResponse, Response, Stream
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vswitchctl.errors import Unreachable
-from vswitchctl.page.files import Page
+from vswitchctl.web_ui.files import Page
 
 FORWARDED_REQUEST_HEADERS = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
 """The HTTP request headers that the proxy forwards from the browser to the daemon.

@@ -14,6 +14,6 @@ with warnings.catch_warnings(action="ignore"):  # eventlet announces its depreca
 
 hub.patch(thread=False)
 
-from vswitchctl.ryu_apps.manager import main  # noqa: E402
+from vswitchctl.app_runner.manager import main  # noqa: E402
 
 main(sys.argv[1])

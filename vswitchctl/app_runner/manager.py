@@ -14,10 +14,10 @@ from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.ofp_handler import OFPHandler
 from os_ken.topology import switches
 
+from vswitchctl.app_runner import aliases
+from vswitchctl.app_runner.launch import Options
+from vswitchctl.app_runner.listener import Listener
 from vswitchctl.errors import UserError
-from vswitchctl.ryu_apps import aliases
-from vswitchctl.ryu_apps.launch import Options
-from vswitchctl.ryu_apps.listener import Listener
 
 LOG = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.text.plurals import counted
+from vswitchctl.runtime.plurals import counted
 
 
 @pytest.mark.parametrize(

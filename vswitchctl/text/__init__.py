@@ -1,1 +1,0 @@
-"""Prepare text for messages, command output and logs."""
