@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from vswitchctl.api_client import client as command_line
+from vswitchctl.api_client.reconnect import Reconnect
+from vswitchctl.api_client.remote import Remote
 from vswitchctl.changes.change_findings import as_warning
-from vswitchctl.cli.common import client as command_line
-from vswitchctl.cli.common.remote import Remote
-from vswitchctl.cli.reconnect import Reconnect
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Link, Topology, link_name

@@ -39,7 +39,7 @@ from site_parts import Site, site
 from stand_ins import BRIDGE
 from usage import resident_kb
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.operations import OperationState

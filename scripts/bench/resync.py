@@ -39,7 +39,7 @@ from usage import cpu_seconds
 from watch import watched
 
 from tests.support.traffic.stream import End, Result, streaming
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status

@@ -38,9 +38,9 @@ import yaml
 from usage import resident_kb
 from worlds import HOSTS, PORTS, Database, database, select, store, world
 
+from vswitchctl.api_client.client import Client
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
-from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import DATABASE

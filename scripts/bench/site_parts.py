@@ -18,7 +18,7 @@ from pathlib import Path
 
 from dummy_switch import Switch
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.settings import Settings

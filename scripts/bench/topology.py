@@ -29,7 +29,7 @@ from typing import Any
 
 from usage import cpu_seconds, kernel_seconds
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.operations import OperationState, OperationView

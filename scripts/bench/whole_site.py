@@ -46,7 +46,7 @@ from site_ovn import BFD_INTERVAL_MS, DEFAULT_BFD_INTERVAL_MS, OvnSite
 from site_topology import NAME, PROBE_NETWORK, WEB_PORTS, Endpoint
 from usage import cpu_seconds, resident_kb
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.lab.lab import API_SOCKET, LABS, Lab
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.document.acl import Rule

@@ -9,7 +9,7 @@ import pytest
 from tests.support.daemon.stack import Stack
 from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.probe_traffic import build_probe_requests, probe_traffic

@@ -27,7 +27,7 @@ from tests.support.traffic.background_ping import pinging
 from tests.support.traffic.captures import find_tcpdumps, read_echoes
 from tests.support.traffic.pings import pings
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.cli.common.login import login_name
+from vswitchctl.api_client.login import login_name
 from vswitchctl.diagnostics.capture.service import MAX_CAPTURES
 from vswitchctl.drivers.processes.pidfile import wait_exit
 

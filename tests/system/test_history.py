@@ -10,7 +10,7 @@ from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.acl import SILENCE, apply_lan, example, pings
 from tests.support.waiting import until
-from vswitchctl.cli.common.login import login_name
+from vswitchctl.api_client.login import login_name
 
 stack = fresh_stack
 

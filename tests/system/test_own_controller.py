@@ -24,8 +24,8 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.ryu_apps import GUIDE, HUB, PLUG_IN, controller
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
-from vswitchctl.cli.common import client as command_line
-from vswitchctl.cli.common.remote import Remote
+from vswitchctl.api_client import client as command_line
+from vswitchctl.api_client.remote import Remote
 from vswitchctl.client import Client
 from vswitchctl.errors import Forbidden
 

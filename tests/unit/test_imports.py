@@ -31,7 +31,7 @@ UNUSED = {"eventlet.support.greendns", "dns"}
         ),
         ("vswitchctl.drivers.dnsmasq.keeper", {*TOPOLOGIES, *UNUSED, "pydantic", "typer", "yaml"}),
         (
-            "vswitchctl.cli.common.client",
+            "vswitchctl.api_client.client",
             {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "pyroute2", "yaml"},
         ),
         ("vswitchctl.topology.loading.node_file, vswitchctl.topology.loading.policy_file", {"networkx"}),

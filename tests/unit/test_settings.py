@@ -119,7 +119,7 @@ def test_only_a_socket_with_a_listener_answers(tmp_path: Path, monkeypatch: pyte
 
 def test_the_time_scale_multiplies_time_limits_and_a_bad_one_is_refused() -> None:
     limits = (
-        "from vswitchctl.cli.common.transport import REPLY_TIMEOUT; "
+        "from vswitchctl.api_client.transport import REPLY_TIMEOUT; "
         "from vswitchctl.drivers.ovsdb.driver import CALL_SECONDS; "
         "from vswitchctl.settings import Settings; "
         "print(REPLY_TIMEOUT, CALL_SECONDS, Settings().api_head_seconds, Settings().time_scale)"

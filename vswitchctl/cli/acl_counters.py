@@ -14,8 +14,8 @@ from vswitchctl.cli.common.topology_argument import applied_names, is_file, topo
 from vswitchctl.errors import NotFound, RetryableError, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
-    from vswitchctl.cli.reconnect import Reconnect
+    from vswitchctl.api_client.client import Client
+    from vswitchctl.api_client.reconnect import Reconnect
     from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")

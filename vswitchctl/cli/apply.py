@@ -32,7 +32,7 @@ from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.operations import OperationView
     from vswitchctl.model.views.plan import PlanView
 

@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.health.root_causes import without_consequences
 from vswitchctl.errors import VswitchctlError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
 MAX_FAULTS: Final = 5
 

@@ -67,7 +67,7 @@ def capture(
     The capture follows live migrations, and runs until you press Ctrl-C. The exit code is 1 if packets may be
     missing.
     """
-    from vswitchctl.cli.common.client import quote_name
+    from vswitchctl.api_client.client import quote_name
     from vswitchctl.model.views.capture import CaptureUpdate
 
     if write == STDOUT and json:

@@ -388,7 +388,7 @@ def _wait_for_rotation(settings: Settings, timeout: float) -> list[str]:
 
 def _forget_host(ctx: typer.Context, name: str) -> list[str]:
     """Delete the reports of a removed host, and return a note if the reports must stay."""
-    from vswitchctl.cli.common.client import quote_name
+    from vswitchctl.api_client.client import quote_name
 
     try:
         with context.client(ctx) as client:

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import complete, context
-from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import can_ask, console, print_json, print_text
 from vswitchctl.errors import NotFound, Outdated
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.entities import GenerationView
     from vswitchctl.model.views.inventory import TopologyView
     from vswitchctl.model.views.operations import OperationView

@@ -26,7 +26,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000

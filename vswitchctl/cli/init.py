@@ -192,7 +192,7 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
 
     Return an empty dictionary if the request fails.
     """
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
     needs_addresses = request.template is Template.OVERLAY and not all(request.hosts.values())
     if request.template is Template.NAT or (request.hosts and not needs_addresses):

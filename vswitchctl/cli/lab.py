@@ -17,7 +17,7 @@ from vswitchctl.errors import ApplyError, NotFound, UserError
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.transport import YamlFile
+    from vswitchctl.api_client.transport import YamlFile
     from vswitchctl.lab.lab import Lab, Report
     from vswitchctl.lab.plan import LabPlan
     from vswitchctl.lab.views import LabFault, LabView
@@ -116,7 +116,7 @@ def _apply(
 
     Raise ApplyError if the operation fails or times out.
     """
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.lab.lab import API_SOCKET
     from vswitchctl.model.views.operations import OperationState
 

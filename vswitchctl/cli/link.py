@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
+from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import complete, context
-from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption, YesOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_json, print_text, require_consent, warning_line

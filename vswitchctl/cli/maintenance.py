@@ -14,7 +14,7 @@ from vswitchctl.cli.common.output import print_json, print_lines, print_text, wa
 from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.maintenance import MaintenanceView
 
 HANDOVER_TIMEOUT: Final = scaled(60.0)
@@ -37,7 +37,7 @@ def maintenance(
     repeat the command to check again. With --end, the command waits until a running host can take its
     gateways back.
     """
-    from vswitchctl.cli.common.client import quote_name
+    from vswitchctl.api_client.client import quote_name
 
     with context.client(ctx) as client:
         client.send("DELETE" if end else "PUT", f"/hosts/{quote_name(host)}/maintenance")
@@ -53,7 +53,7 @@ def maintenance(
 
 
 def read_report(client: Client, host: str) -> MaintenanceView:
-    from vswitchctl.cli.common.client import quote_name
+    from vswitchctl.api_client.client import quote_name
     from vswitchctl.model.views.maintenance import MaintenanceView
 
     return client.one("GET", f"/hosts/{quote_name(host)}/maintenance", MaintenanceView)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.interrupted_migration import ended_by_interrupt
 from vswitchctl.cli.common.output import note_line, print_json, print_table, print_text

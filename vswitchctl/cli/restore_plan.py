@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.cli.common.output import print_lines, warning_line
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.errors import VswitchctlError

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption, OutOption, YesOption
 from vswitchctl.cli.common.durations import parse_duration
 from vswitchctl.cli.common.output import (
@@ -24,7 +24,7 @@ from vswitchctl.errors import Unreachable, UserError, VswitchctlError
 from vswitchctl.model.identifiers import split_socket_address
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.daemon.remote_access import Access
     from vswitchctl.model.views.tokens import CreatedToken, NewToken, TokenView
 

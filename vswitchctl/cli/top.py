@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rich.table import Table
 
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.top import TopBy, TopView
 
 
@@ -89,7 +89,7 @@ def top(
 
 
 def _poll_rates(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterator[tuple[TopView, ...]]:
-    from vswitchctl.cli.reconnect import Reconnect
+    from vswitchctl.api_client.reconnect import Reconnect
     from vswitchctl.model.views.top import TopView
 
     reconnect = Reconnect()

@@ -15,7 +15,7 @@ from vswitchctl.cli.trace_text import print_flows, print_stages
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.trace import LiveQuery, Protocol, TraceRequest, TraceView
 
 

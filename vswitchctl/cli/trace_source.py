@@ -10,7 +10,7 @@ from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.entity_id import Section
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.objects import AddressView
 
 SOURCE_FIELDS: Final = frozenset({"ip_src", "nw_src", "ipv6_src"})

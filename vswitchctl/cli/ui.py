@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from vswitchctl.api_client.login import login_headers
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.login import login_headers
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 
 if TYPE_CHECKING:
     import httpx
 
-    from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.api_client.remote import Remote
     from vswitchctl.lab.lab import Lab
 
 
@@ -80,7 +80,7 @@ def ui(
     The command serves the web UI on the loopback address until you press Ctrl-C. The printed link contains
     the access key, so do not share the link.
     """
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
     if build:
         _build_web_ui()

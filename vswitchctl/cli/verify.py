@@ -13,7 +13,7 @@ from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 
 MAX_DIFFERENCES = 40

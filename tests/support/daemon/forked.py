@@ -25,7 +25,7 @@ IMPORTED = [
     *(f"vswitchctl.cli.{file}" for file in dict.fromkeys(FILES.values())),
     *(
         "vswitchctl.cli.main",
-        "vswitchctl.cli.common.client",
+        "vswitchctl.api_client.client",
         "vswitchctl.settings",
         "vswitchctl.features.acl.flow_budget",
     ),

@@ -9,8 +9,8 @@ import yaml
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
+from vswitchctl.api_client.client import Client
 from vswitchctl.cli.acl_add.peers import find_peer
-from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import UserError
 from vswitchctl.features.acl.rule_words import rule_words
 from vswitchctl.model.topology import Topology

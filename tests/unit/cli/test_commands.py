@@ -547,7 +547,7 @@ def test_who_needs_no_graph_does_not_wait_for_networkx(cli: CommandLine, command
 
 def test_a_command_does_not_wait_for_what_others_show(cli: CommandLine) -> None:
     imported = imported_by(cli, "show", "topologies")
-    assert " vswitchctl.cli.common.client\n" in imported
+    assert " vswitchctl.api_client.client\n" in imported
     for module in ("model.views.vms", "model.views.trace", "cli.lab"):
         assert f" vswitchctl.{module}\n" not in imported
 

@@ -13,7 +13,7 @@ import typer
 
 from tests.support.api.command_line import CommandLine, read_all, terminal
 from tests.support.api.served_api import Served
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.inventory import TopologyView

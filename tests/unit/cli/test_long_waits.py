@@ -12,8 +12,8 @@ import pytest
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, document
-from vswitchctl.cli.common import client as client_module
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client import client as client_module
+from vswitchctl.api_client.client import Client
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView

@@ -13,9 +13,9 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.api.request_findings import with_findings
+from vswitchctl.api_client.unvalidated import JsonObject
 from vswitchctl.changes.change_findings import as_warning
 from vswitchctl.changes.declared.view import declared_plan
-from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView

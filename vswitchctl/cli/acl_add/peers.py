@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end

@@ -7,9 +7,9 @@ from collections.abc import Generator, Iterator, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from vswitchctl.cli.common.client import Client
-from vswitchctl.cli.common.remote import Remote
-from vswitchctl.cli.common.transport import API_PREFIX, REPLY_TIMEOUT
+from vswitchctl.api_client.client import Client
+from vswitchctl.api_client.remote import Remote
+from vswitchctl.api_client.transport import API_PREFIX, REPLY_TIMEOUT
 from vswitchctl.cluster.peers import NDJSON_TYPE, Peers
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon

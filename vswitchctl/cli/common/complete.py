@@ -18,7 +18,7 @@ from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.time_scale import scaled
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
 SECONDS = scaled(3.0)
 """The number of seconds that shell completion waits for the daemon before giving up."""
@@ -30,7 +30,7 @@ Completer = Callable[[typer.Context, str], list[str]]
 @contextlib.contextmanager
 def _open_client(ctx: typer.Context) -> Iterator[Client]:
     """Yield an API client for shell completion, using any --socket or --url option typed so far."""
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
 
     # Typer skips the global options callback during completion, so read the options directly.

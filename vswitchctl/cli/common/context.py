@@ -14,8 +14,8 @@ from vswitchctl.errors import UserError
 from vswitchctl.runtime.time_scale import read_time_scale
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
-    from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.api_client.client import Client
+    from vswitchctl.api_client.remote import Remote
     from vswitchctl.settings import Settings
 
 
@@ -144,7 +144,7 @@ def local_settings(ctx: typer.Context) -> Settings:
 
 def client(ctx: typer.Context, host: str | None = None) -> Client:
     """Return an API client without connecting to the daemon yet. `host` overrides the --host option."""
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
     options = invocation(ctx)
     return Client(daemon_at(ctx), host or options.host, options.missing)
@@ -156,7 +156,7 @@ def apply_client(ctx: typer.Context) -> Client:
     The client avoids pydantic if possible, because importing pydantic takes longer than applying a small
     change.
     """
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
     socket = _socket_without_validation(invocation(ctx))
     return client(ctx) if socket is None else Client(socket, validate=False)
@@ -214,7 +214,7 @@ def _socket_without_validation(options: Invocation) -> Path | None:
 
 def daemon_at(ctx: typer.Context) -> Path | Remote:
     """Return the daemon's socket path or remote address. Raise UserError if a setting is invalid."""
-    from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.api_client.remote import Remote
 
     options = invocation(ctx)
     if options.url is not None and options.socket is None:

@@ -10,12 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from vswitchctl.api_client.transport import YamlFile
 from vswitchctl.cli.common.output import print_findings
-from vswitchctl.cli.common.transport import YamlFile
 from vswitchctl.errors import Unreachable, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.topology import TopologyDocument
     from vswitchctl.topology.document import Document

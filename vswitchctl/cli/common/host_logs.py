@@ -19,10 +19,10 @@ from typing import Final, Generic, TypeVar
 
 import typer
 
+from vswitchctl.api_client.client import Client
+from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.common.output import note_line, print_json, print_record, warn_of_missing_hosts
-from vswitchctl.cli.reconnect import Reconnect
 from vswitchctl.errors import NotFound, RetryableError
 from vswitchctl.model.views.acls import AclLogLine
 from vswitchctl.model.views.events import EventView

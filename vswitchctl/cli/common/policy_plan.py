@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
     from vswitchctl.model.state.intent import PolicyChange
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.topology import TopologyDocument

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
 FILE_SUFFIXES: Final = (".yaml", ".yml", ".json", ".graphml", ".py")
 

@@ -10,7 +10,7 @@ from vswitchctl.cli.common.topology_argument import topology_name
 from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.common.client import Client
+    from vswitchctl.api_client.client import Client
 
 LIST_VIEWS = {
     "/acls": "vswitchctl.model.views.acls:AclRuleView",

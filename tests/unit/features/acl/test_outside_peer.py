@@ -8,10 +8,10 @@ import pytest
 
 from tests.support.samples.changed_shop import stored
 from vswitchctl import __version__
+from vswitchctl.api_client.client import Client
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.cli.acl_add.peers import find_peer
-from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import Conflict
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.acl.flow_budget import acl_costs

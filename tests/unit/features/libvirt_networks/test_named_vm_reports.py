@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.samples.named_vms import edited_text, member, named
+from vswitchctl.api_client.unvalidated import JsonObject
 from vswitchctl.changes.declared.view import declared_plan
-from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names

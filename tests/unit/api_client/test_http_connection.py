@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.api.served_api import Served, document
 from vswitchctl.api import pagination as lists
-from vswitchctl.cli.common.client import Client
+from vswitchctl.api_client.client import Client
 from vswitchctl.errors import Unreachable
 
 

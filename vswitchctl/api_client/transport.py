@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self, TypeVar
 from urllib.parse import urlencode
 
-from vswitchctl.cli.common.http_connection import ConnectError, Connections, Response
+from vswitchctl.api_client.http_connection import ConnectError, Connections, Response
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.runtime.plurals import counted
@@ -26,7 +26,7 @@ from vswitchctl.runtime.time_scale import scaled
 if TYPE_CHECKING:
     from pydantic import BaseModel, ValidationError
 
-    from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.api_client.remote import Remote
 
 API_PREFIX: Final = "/api/v1"
 

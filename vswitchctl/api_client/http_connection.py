@@ -19,12 +19,12 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
-from vswitchctl.cli.common.login import login_headers
+from vswitchctl.api_client.login import login_headers
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.api_client.remote import Remote
 
 IDLE_TIMEOUT: Final = 4.0
 """The number of seconds for which an idle TLS connection may be used for another request."""

@@ -18,12 +18,12 @@ import yaml
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
+from vswitchctl.api_client.client import Client
+from vswitchctl.api_client.transport import YamlFile
+from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
 from vswitchctl.cli.apply import _show_progress
-from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.common.context import FREE_TEXT_SETTINGS, Invocation, _socket_without_validation
 from vswitchctl.cli.common.output import console
-from vswitchctl.cli.common.transport import YamlFile
-from vswitchctl.cli.common.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView

@@ -13,16 +13,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import quote
 
-from vswitchctl.cli.common.transport import Transport, YamlFile
-from vswitchctl.cli.common.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject, read_object
+from vswitchctl.api_client.transport import Transport, YamlFile
+from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject, read_object
 from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-    from vswitchctl.cli.common.remote import Remote
-    from vswitchctl.cli.reconnect import Reconnect
+    from vswitchctl.api_client.reconnect import Reconnect
+    from vswitchctl.api_client.remote import Remote
     from vswitchctl.model.document.node_change import NodeDocument
     from vswitchctl.model.state.intent import PolicyChange
     from vswitchctl.model.views.acls import AclLogLine, AclRuleView

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.api.served_tls import host_files
-from vswitchctl.cli.common.client import Client
-from vswitchctl.cli.common.remote import Remote
+from vswitchctl.api_client.client import Client
+from vswitchctl.api_client.remote import Remote
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.runtime.time_scale import scaled
 
