@@ -27,7 +27,7 @@ import yaml
 
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
-from vswitchctl.intent.prepared import Basis, absent
+from vswitchctl.intent.topologies.prepared import Basis, absent
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange

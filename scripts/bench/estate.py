@@ -7,7 +7,7 @@ from typing import Any
 
 from stand_ins import BRIDGE
 
-from vswitchctl.intent.allocation import allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 

@@ -19,7 +19,7 @@ from assertions import node_write, rules, topology
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRequest
-from vswitchctl.intent.prepared import Basis, absent
+from vswitchctl.intent.topologies.prepared import Basis, absent
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.views.topology import TopologyDocument

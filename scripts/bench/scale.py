@@ -44,7 +44,7 @@ from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.daemon import launch
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import DATABASE
-from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.intent.topologies.write_command import TopologyWrite
 from vswitchctl.lab.lab import API_SOCKET, LABS
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.topology import Topology, count_of

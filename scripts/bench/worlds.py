@@ -13,10 +13,10 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
-from vswitchctl.intent.row_diff import operations
-from vswitchctl.intent.rows import to_part
 from vswitchctl.intent.schema_file import DATABASE, schema_path
+from vswitchctl.intent.topologies.allocation import allocate_meters, allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.row_diff import operations
+from vswitchctl.intent.topologies.rows import to_part
 from vswitchctl.model.topology import Topology
 
 HOSTS = 5

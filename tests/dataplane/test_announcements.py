@@ -8,7 +8,7 @@ from openflow_apps.switching.learning import announcement
 from tests.support.switch.two_switches import Switch, site, topology
 from tests.support.waiting import until
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.intent.allocation import allocate_tags
+from vswitchctl.intent.topologies.allocation import allocate_tags
 
 NESTED = "02:00:00:00:00:cc"
 VM, UPLINK = 1, 2

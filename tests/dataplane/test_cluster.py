@@ -18,7 +18,7 @@ from vswitchctl.cluster import members
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
-from vswitchctl.intent.restore import Restore
+from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.intent.schema_file import schema_path
 from vswitchctl.model.views.tokens import Role, StoredToken
 

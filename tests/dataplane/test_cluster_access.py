@@ -22,7 +22,7 @@ from tests.support.waiting import until
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable
-from vswitchctl.intent.reporter import Reporter
+from vswitchctl.intent.reports.reporter import Reporter
 from vswitchctl.model.views.migrations import Departure, Outcome
 from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.pki.private_file import write_private

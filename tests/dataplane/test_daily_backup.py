@@ -20,7 +20,7 @@ from vswitchctl.cluster.backup_record import backup_fact, expect_backups
 from vswitchctl.cluster.daily_backup import take_daily_backup
 from vswitchctl.diagnostics.doctor import backups
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.intent.restore import Restore
+from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load_text
 

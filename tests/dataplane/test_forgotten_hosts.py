@@ -12,8 +12,8 @@ from tests.support.samples.migration_records import record
 from tests.support.waiting import until
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.reporter import Reporter
-from vswitchctl.intent.tables import FAILED_TUNNEL, HOST_REPORT_TABLES
+from vswitchctl.intent.reports.reporter import Reporter
+from vswitchctl.intent.topologies.tables import FAILED_TUNNEL, HOST_REPORT_TABLES
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology

@@ -26,7 +26,7 @@ from vswitchctl.errors import Conflict, InvalidTopology, NotFound, Unreachable
 from vswitchctl.intent.connection import ENTITIES_PER_SECOND
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE, NON_INTENT_TABLES
+from vswitchctl.intent.topologies.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE, NON_INTENT_TABLES
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, entities

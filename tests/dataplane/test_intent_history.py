@@ -20,9 +20,9 @@ from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
-from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
-from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY
 from vswitchctl.intent.schema_file import schema_path
+from vswitchctl.intent.topologies.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
+from vswitchctl.intent.topologies.history_rows import UNKNOWN_SUMMARY
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities
 

@@ -20,7 +20,7 @@ from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
 from vswitchctl.hosts.recovery.dead_hosts import Verdict
-from vswitchctl.intent.joined_nic_notes import LOCK, VETO, Note, veto_note
+from vswitchctl.intent.joined_nics.notes import LOCK, VETO, Note, veto_note
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import JoiningNic

@@ -17,7 +17,7 @@ from tests.support.traffic.packets import CAPTURES, captured, checksum, frame
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.intent.allocation import allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts

@@ -15,8 +15,8 @@ from tests.support.waiting import until
 from vswitchctl.changes.declared.addresses import renumbered_joined_nics
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.features.libvirt_networks.plan import renumbered_interfaces
-from vswitchctl.intent import reservations
-from vswitchctl.intent.reserved_nics import reserve_host_addresses
+from vswitchctl.intent.joined_nics import reservations
+from vswitchctl.intent.joined_nics.reserved_nics import reserve_host_addresses
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text

@@ -16,7 +16,7 @@ from tests.support.waiting import until
 from vswitchctl.daemon.host_name import settle_name
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema, transact
 from vswitchctl.errors import UserError
-from vswitchctl.intent.restore import Restore
+from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.settings import Settings
@@ -242,7 +242,7 @@ def test_a_vm_that_joins_during_the_restore_is_not_overlooked(old, fresh, file, 
             pending.pop()()
         return transact(*arguments)
 
-    monkeypatch.setattr("vswitchctl.intent.restore.transact", overtaken)
+    monkeypatch.setattr("vswitchctl.intent.copies.restore.transact", overtaken)
     assert len(fresh.restore(old.backup(file)).reserved) == ADDRESSES - 1
 
 

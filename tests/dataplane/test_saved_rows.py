@@ -12,7 +12,7 @@ from tests.support.database.clients import Open, acl, connect, lans, rich
 from tests.support.database.intent_server import IntentServer
 from tests.support.waiting import until
 from vswitchctl.errors import ApplyError, Unreachable
-from vswitchctl.intent.saved_rows import RowFile
+from vswitchctl.intent.copies.saved_rows import RowFile
 
 __all__ = ["connect"]
 

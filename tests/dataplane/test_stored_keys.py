@@ -18,7 +18,7 @@ from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.intent.tables import EXTRA_KEYS
+from vswitchctl.intent.topologies.tables import EXTRA_KEYS
 from vswitchctl.model.topology import Network
 
 __all__ = ["connect"]

@@ -18,7 +18,7 @@ from vswitchctl.compiler.compile import Compiler
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.errors import ApplyError
-from vswitchctl.intent.runtime_state import RuntimeState
+from vswitchctl.intent.reports.runtime_state import RuntimeState
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import JoiningNic

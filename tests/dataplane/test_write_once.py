@@ -12,7 +12,7 @@ from tests.support.database.intent_server import unclustered_server
 from tests.support.database.lossy_link import lossy_link
 from tests.support.waiting import until
 from vswitchctl.errors import NotFound, Unreachable
-from vswitchctl.intent.write_log import LOG_LENGTH
+from vswitchctl.intent.topologies.write_log import LOG_LENGTH
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.runtime.time_scale import scaled

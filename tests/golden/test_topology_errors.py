@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.extra_keys import keys_without_column
-from vswitchctl.intent.tables import INTERFACE
+from vswitchctl.intent.topologies.extra_keys import keys_without_column
+from vswitchctl.intent.topologies.tables import INTERFACE
 from vswitchctl.topology import Document, load
 
 DOCUMENTS = Path(__file__).parent / "topology_errors"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.lab.labs import Lab
 from tests.support.waiting import until
-from vswitchctl.intent.saved_rows import RowFile
+from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.lab.lab import labs
 
 HOSTS = ("hv1", "hv2", "hv3")

@@ -13,7 +13,7 @@ from tests.support.traffic.captures import (
     started,
 )
 from tests.support.waiting import until
-from vswitchctl.intent.migration_grants import GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GrantedRequest
 from vswitchctl.lab.lab import API_SOCKET
 
 __all__ = ["pair"]

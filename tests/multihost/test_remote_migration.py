@@ -12,7 +12,7 @@ from tests.support.lab.member_and_host import pair, status_of
 from tests.support.samples.encrypted_site import encrypted_site
 from tests.support.waiting import until
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.migration_grants import GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GrantedRequest
 
 __all__ = ["pair"]
 

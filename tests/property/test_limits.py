@@ -12,7 +12,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import endpoints_of, members
 from tests.support.simulation.strategies import topologies
-from vswitchctl.intent.allocation import allocate_meters
+from vswitchctl.intent.topologies.allocation import allocate_meters
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import OURS, SLOTS
 from vswitchctl.model.state.resources import DesiredState

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from vswitchctl.intent.token_commands import covering_scopes
+from vswitchctl.intent.tokens.commands import covering_scopes
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import tenant_name

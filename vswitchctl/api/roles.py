@@ -32,7 +32,7 @@ class Access:
     If `role` is None, reading needs the viewer role and writing needs the operator role.
 
     If `members` is true, a member of the database cluster may call the route on another host with a grant
-    (see `intent/migration_grants.py`). Such a route handles the parameter `?host=NAME` itself, and so
+    (see `intent/reports/migration_grants.py`). Such a route handles the parameter `?host=NAME` itself, and so
     does a route with `forwards`.
     """
 

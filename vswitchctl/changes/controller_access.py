@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.errors import Forbidden
-from vswitchctl.intent.prepared import Basis, Prepare, Prepared
+from vswitchctl.intent.topologies.prepared import Basis, Prepare, Prepared
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.tokens import CALLER, Role

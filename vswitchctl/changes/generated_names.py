@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vswitchctl.compiler.checksum_detour import build_detour
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.allocation import ResourceClaim, claims, underlay_claims
+from vswitchctl.intent.topologies.allocation import ResourceClaim, claims, underlay_claims
 from vswitchctl.model.document.device_names import device_name, underlay_bridge
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from vswitchctl.intent.allocation import (
+from vswitchctl.intent.topologies.allocation import (
     NoNumberLeft,
     allocate_meters,
     allocate_tags,
@@ -15,9 +15,15 @@ from vswitchctl.intent.allocation import (
     index_resources,
     zone_users,
 )
-from vswitchctl.intent.device_claims import Claims, check_claims
-from vswitchctl.intent.freed_numbers import Freed, Number, Owners, describe_network, travelling_numbers
-from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.topologies.device_claims import Claims, check_claims
+from vswitchctl.intent.topologies.freed_numbers import (
+    Freed,
+    Number,
+    Owners,
+    describe_network,
+    travelling_numbers,
+)
+from vswitchctl.intent.topologies.prepared import Basis
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section

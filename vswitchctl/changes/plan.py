@@ -51,7 +51,7 @@ from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.feature import load_hooks
-from vswitchctl.intent.prepared import Basis, Prepared
+from vswitchctl.intent.topologies.prepared import Basis, Prepared
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent, Stored

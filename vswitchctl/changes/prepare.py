@@ -20,8 +20,8 @@ from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, Merged
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity_errors, limit_errors
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.allocation import allocate_rules
-from vswitchctl.intent.prepared import Basis, Prepared
+from vswitchctl.intent.topologies.allocation import allocate_rules
+from vswitchctl.intent.topologies.prepared import Basis, Prepared
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology

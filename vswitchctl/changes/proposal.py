@@ -10,7 +10,7 @@ from typing import Any
 from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.errors import Outdated
-from vswitchctl.intent.allocation import allocate_rules
+from vswitchctl.intent.topologies.allocation import allocate_rules
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView

@@ -11,7 +11,7 @@ from vswitchctl.compiler.checksum_detour import OFFLOAD_REMEDY, describe_wrong_c
 from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.allocation import claims, underlay_claims
+from vswitchctl.intent.topologies.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from vswitchctl.errors import NotFound, Outdated, UserError
-from vswitchctl.intent.prepared import Basis
-from vswitchctl.intent.write_command import unknown_topology
+from vswitchctl.intent.topologies.prepared import Basis
+from vswitchctl.intent.topologies.write_command import unknown_topology
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import EndpointNode, Topology

@@ -14,9 +14,9 @@ from pathlib import Path
 from vswitchctl.changes.undone_generations import undone_generations
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.full_replica import Database, read_including
-from vswitchctl.intent.text_rows import EncryptedText
+from vswitchctl.intent.topologies.concurrent_writes import refuse_outdated
+from vswitchctl.intent.topologies.text_rows import EncryptedText
 from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import DocumentFindingView

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.intent.history import Form, form_of
+from vswitchctl.intent.topologies.history import Form, form_of
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Generation, Stored
 from vswitchctl.model.topology import Topology

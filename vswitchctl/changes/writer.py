@@ -12,8 +12,8 @@ from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequ
 from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.intent.full_replica import Database, read_including
-from vswitchctl.intent.text_rows import EncryptedText
-from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.intent.topologies.text_rows import EncryptedText
+from vswitchctl.intent.topologies.write_command import TopologyWrite
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.topology import count_of
 from vswitchctl.model.views.entities import GenerationView

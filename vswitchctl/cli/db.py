@@ -28,7 +28,7 @@ from vswitchctl.runtime.plurals import counted
 if TYPE_CHECKING:
     from vswitchctl.cluster.backup import DatabaseMaintenance
     from vswitchctl.cluster.members import Cluster
-    from vswitchctl.intent.restore import Restored
+    from vswitchctl.intent.copies.restore import Restored
     from vswitchctl.model.views.database import ClusterView, MemberView
     from vswitchctl.settings import Settings
 
@@ -293,7 +293,7 @@ def restore(
     """
     from vswitchctl.cli.restore_plan import show_restore_plans
     from vswitchctl.daemon import launch
-    from vswitchctl.intent.restore import Restore
+    from vswitchctl.intent.copies.restore import Restore
 
     settings = launch.running_settings(_load_settings_as_root(ctx))
     restoring = Restore(settings, file)

@@ -13,7 +13,7 @@ from vswitchctl.api_client.client import Client
 from vswitchctl.cli.common.output import print_lines, warning_line
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.intent.copied_topologies import CopiedTopologies
+from vswitchctl.intent.copies.copied_topologies import CopiedTopologies
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument

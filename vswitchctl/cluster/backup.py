@@ -1,7 +1,7 @@
 """Back up, compact and upgrade the OVSDB database that stores the topologies.
 
 The database keeps running during these operations. It can be standalone or clustered.
-`intent/restore.py` restores a backup.
+`intent/copies/restore.py` restores a backup.
 """
 
 from __future__ import annotations

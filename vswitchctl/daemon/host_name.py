@@ -12,14 +12,14 @@ import socket
 
 from vswitchctl.drivers.processes.database_copy import DATABASE, Rows, read_rows, read_schema, transact
 from vswitchctl.drivers.processes.intent_server import IntentServer
-from vswitchctl.intent.former_names import (
+from vswitchctl.intent.reports.former_names import (
     NAME_TABLES,
     choose_name,
     machine_names,
     plan_adoption,
     retire_operations,
 )
-from vswitchctl.intent.tables import HOST, MEMBER, TOPOLOGY
+from vswitchctl.intent.topologies.tables import HOST, MEMBER, TOPOLOGY
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.settings import HOST_NAME_FILE, SavedName, Settings, read_saved_name

@@ -27,7 +27,7 @@ from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.http_server.tls import TlsFiles, peer_address
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import FullReplica
-from vswitchctl.intent.reporter import Reporter
+from vswitchctl.intent.reports.reporter import Reporter
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pki.directory import Directory
 from vswitchctl.reconcile.feature_hooks import SettingContext, create_host_settings, restore_facts

@@ -38,7 +38,7 @@ from vswitchctl.http_server.limits import limits_of
 from vswitchctl.http_server.tls import TlsFiles
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.intent.reporter import Reporter
+from vswitchctl.intent.reports.reporter import Reporter
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService

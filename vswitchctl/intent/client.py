@@ -10,10 +10,10 @@ from pathlib import Path
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, TransactionCallback
+from vswitchctl.intent.copies.saved_conflicts import drop_conflicting_topologies
+from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.intent.replica import Replica
-from vswitchctl.intent.saved_conflicts import drop_conflicting_topologies
-from vswitchctl.intent.saved_rows import RowFile
-from vswitchctl.intent.tables import CLUSTER_RECORD
+from vswitchctl.intent.topologies.tables import CLUSTER_RECORD
 from vswitchctl.runtime.time_scale import scaled
 
 DATABASE_TIMEOUT = scaled(5.0)

@@ -21,10 +21,11 @@ from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.transaction import MAYBE_STORED, Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
-from vswitchctl.intent.saved_rows import UnsavedRows
+from vswitchctl.intent.copies.saved_rows import UnsavedRows
 from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.intent.scope import Scope
-from vswitchctl.intent.tables import (
+from vswitchctl.intent.tokens.replica import TokenReplica
+from vswitchctl.intent.topologies.tables import (
     APPLIED,
     ARRIVAL,
     CLUSTER_RECORD,
@@ -39,7 +40,6 @@ from vswitchctl.intent.tables import (
     TOKENS,
     TOPOLOGY,
 )
-from vswitchctl.intent.token_replica import TokenReplica
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from vswitchctl.intent.held_links import HeldLinkStore
-from vswitchctl.intent.host_addresses import HostAddressStore
-from vswitchctl.intent.maintenance import MaintenanceStore
-from vswitchctl.intent.migration_grants import MigrationGrantStore
-from vswitchctl.intent.report_store import ReportStore
-from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
-from vswitchctl.intent.topology_store import TopologyStore
-from vswitchctl.intent.tunnel_keys import TunnelKeyStore
-from vswitchctl.intent.write_log import write_once
+from vswitchctl.intent.reports.host_addresses import HostAddressStore
+from vswitchctl.intent.reports.maintenance import MaintenanceStore
+from vswitchctl.intent.reports.migration_grants import MigrationGrantStore
+from vswitchctl.intent.reports.store import ReportStore
+from vswitchctl.intent.reports.tunnel_keys import TunnelKeyStore
+from vswitchctl.intent.tokens.commands import AddTokenCommand, RemoveTokenCommand
+from vswitchctl.intent.topologies.held_links import HeldLinkStore
+from vswitchctl.intent.topologies.store import TopologyStore
+from vswitchctl.intent.topologies.write_log import write_once
 from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.intent.topologies.write_command import TopologyWrite
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
 from vswitchctl.runtime.time_scale import scaled

@@ -17,24 +17,24 @@ from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns, read_references
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.allocation import separate_joined_zones
-from vswitchctl.intent.basis_reader import BasisReader
 from vswitchctl.intent.connection import IntentIdl
-from vswitchctl.intent.history_rows import StoredHistory, read_history
-from vswitchctl.intent.joined_nic_claims import Claims, nic_identities
-from vswitchctl.intent.joined_nic_notes import NO_NOTES, read_notes
-from vswitchctl.intent.own_rows import (
+from vswitchctl.intent.joined_nics.claims import Claims, nic_identities
+from vswitchctl.intent.joined_nics.notes import NO_NOTES, read_notes
+from vswitchctl.intent.reports.own_rows import (
     LocalHandovers,
     moves,
     read_failed_tunnels,
     read_joined_nics,
     read_maintenance,
 )
-from vswitchctl.intent.prepared import Basis
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import Key, Part, index_by_key
-from vswitchctl.intent.runtime_state import RuntimeState
-from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
+from vswitchctl.intent.reports.runtime_state import RuntimeState
+from vswitchctl.intent.topologies.allocation import separate_joined_zones
+from vswitchctl.intent.topologies.basis_reader import BasisReader
+from vswitchctl.intent.topologies.history_rows import StoredHistory, read_history
+from vswitchctl.intent.topologies.prepared import Basis
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.rows import Key, Part, index_by_key
+from vswitchctl.intent.topologies.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move

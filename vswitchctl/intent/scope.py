@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from vswitchctl.intent.tables import (
+from vswitchctl.intent.topologies.tables import (
     APPLIED,
     ARRIVAL,
     CLAIM,

@@ -5,7 +5,7 @@ A cookie consists of three fields:
 - A 40-bit BLAKE2b hash (RFC 7693) of the object's name identifies the object.
 - A 16-bit number identifies a rule within the object.
 
-Inserting an ACL rule does not renumber the rules after it. See `intent/rule_places.py`.
+Inserting an ACL rule does not renumber the rules after it. See `intent/topologies/rule_places.py`.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ Tenants can read this message, so it does not reveal which tenant uses the addre
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-`intent/allocation.py` gives low zone numbers to the interfaces in the topology file, and high numbers to NICs
+`intent/topologies/allocation.py` gives low zone numbers to the interfaces in the topology file, and high numbers to NICs
 that are configured only in libvirt.
 """
 

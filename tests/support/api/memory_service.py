@@ -30,9 +30,9 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.concurrent_writes import refuse_outdated
-from vswitchctl.intent.text_rows import EncryptedText
+from vswitchctl.intent.topologies.allocation import allocate_tags
+from vswitchctl.intent.topologies.concurrent_writes import refuse_outdated
+from vswitchctl.intent.topologies.text_rows import EncryptedText
 from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, Unconfirmed
 from vswitchctl.model.state.intent import Stored as StoredIntent
 from vswitchctl.model.state.resources import Owner

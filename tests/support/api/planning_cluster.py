@@ -27,7 +27,7 @@ from vswitchctl.cluster.api_errors import Reply, error_from_response
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.prepared import Basis
+from vswitchctl.intent.topologies.prepared import Basis
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import (

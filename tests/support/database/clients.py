@@ -16,7 +16,7 @@ from tests.support.samples.rich_topology import RICH
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRequest
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.write_command import TopologyWrite
+from vswitchctl.intent.topologies.write_command import TopologyWrite
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, count_of

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import encrypted_site
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 
 PKI = "/var/lib/vswitchctl/pki"
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.prepared import Basis, absent
+from vswitchctl.intent.topologies.prepared import Basis, absent
 from vswitchctl.model.state.intent import Stored
 
 

@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
-from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_vnis, allocate_zones
+from vswitchctl.intent.topologies.allocation import (
+    allocate_meters,
+    allocate_tags,
+    allocate_vnis,
+    allocate_zones,
+)
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology

@@ -20,7 +20,7 @@ from tests.support.simulation.compiled import allocated
 from vswitchctl.changes.requests import NodeRequest
 from vswitchctl.compiler import cache, flows
 from vswitchctl.compiler.compile import Compiler
-from vswitchctl.intent.allocation import allocate_zones
+from vswitchctl.intent.topologies.allocation import allocate_zones
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.topology import TopologyDocument

@@ -26,9 +26,9 @@ from vswitchctl.cli.main import run as type_command
 from vswitchctl.cluster.api_errors import Reply, unreachable_hosts
 from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.http_server.tls import peer_address
-from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import to_part
+from vswitchctl.intent.topologies.allocation import allocate_tags
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.rows import to_part
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclRuleView

@@ -20,8 +20,8 @@ from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import to_part
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.rows import to_part
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.hosts import StoredHost

@@ -10,7 +10,7 @@ from tests.support.waiting import until
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest
 from vswitchctl.errors import Conflict
-from vswitchctl.intent import allocation
+from vswitchctl.intent.topologies import allocation
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.load import load_text

@@ -10,7 +10,7 @@ from vswitchctl.api.topology_parsing import FileParser
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest
 from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.errors import Outdated
-from vswitchctl.intent import history_rows
+from vswitchctl.intent.topologies import history_rows
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.views.plan import PlanView

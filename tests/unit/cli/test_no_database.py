@@ -10,7 +10,7 @@ import pytest
 from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.restore import Restore
+from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.settings import Settings
 
 COMMANDS: dict[str, Callable[[Settings], object]] = {

@@ -21,7 +21,12 @@ from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topo
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.switch_ports import switch_ports
 from vswitchctl.errors import InternalError
-from vswitchctl.intent.allocation import allocate_meters, allocate_rules, allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.allocation import (
+    allocate_meters,
+    allocate_rules,
+    allocate_tags,
+    allocate_zones,
+)
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.qos import Storm

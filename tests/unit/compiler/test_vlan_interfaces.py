@@ -12,7 +12,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Tenants, by_port
-from vswitchctl.intent.history import document_of, form_of
+from vswitchctl.intent.topologies.history import document_of, form_of
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts

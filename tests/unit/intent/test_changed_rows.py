@@ -9,11 +9,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document, policy
-from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate_zones
-from vswitchctl.intent.changed_rows import edit_rows
-from vswitchctl.intent.history import create_patch, form_of, forms_of, summary
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import Part, to_part
+from vswitchctl.intent.topologies.allocation import allocate_rules, allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.changed_rows import edit_rows
+from vswitchctl.intent.topologies.history import create_patch, form_of, forms_of, summary
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.rows import Part, to_part
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.topology.change_set import source_changes, topology_change_set

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.errors import Conflict, InvalidTopology
-from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.changed_rows import check_storable_strings
-from vswitchctl.intent.device_claims import Claims, check_claims
-from vswitchctl.intent.rows import Part, to_part
-from vswitchctl.intent.tables import CLAIMS
+from vswitchctl.intent.topologies.allocation import allocate_tags
+from vswitchctl.intent.topologies.changed_rows import check_storable_strings
+from vswitchctl.intent.topologies.device_claims import Claims, check_claims
+from vswitchctl.intent.topologies.rows import Part, to_part
+from vswitchctl.intent.topologies.tables import CLAIMS
 from vswitchctl.model.topology import Topology
 
 

@@ -12,7 +12,7 @@ from tests.support.commands import run
 from tests.support.database.clients import Client, Open, acl, connect, lans, rich
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.waiting import until
-from vswitchctl.intent.saved_rows import RowFile
+from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.intent.scope import SCOPED_TABLES
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoiningNic

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
-from vswitchctl.intent.history import (
+from vswitchctl.intent.topologies.history import (
     NOUNS,
     Patch,
     adapt_patch_to_sources,

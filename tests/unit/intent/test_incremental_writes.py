@@ -17,11 +17,12 @@ from tests.support.database.intent_server import IntentServer, unclustered_serve
 from tests.support.samples import many_vms
 from tests.support.samples.named_vms import member, named
 from vswitchctl.changes.requests import NodeRequest
-from vswitchctl.intent import replica, write_command
-from vswitchctl.intent.changed_rows import rebuild_rows
-from vswitchctl.intent.rows import Part
+from vswitchctl.intent import replica
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION
+from vswitchctl.intent.topologies import write_command
+from vswitchctl.intent.topologies.changed_rows import rebuild_rows
+from vswitchctl.intent.topologies.rows import Part
+from vswitchctl.intent.topologies.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Link, Namespace, Topology, entities

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from vswitchctl.intent.row_decoding import _decode
-from vswitchctl.intent.rows import entity_part
-from vswitchctl.intent.tables import ACL_RULE, EXTRA_KEYS
+from vswitchctl.intent.topologies.row_decoding import _decode
+from vswitchctl.intent.topologies.rows import entity_part
+from vswitchctl.intent.topologies.tables import ACL_RULE, EXTRA_KEYS
 from vswitchctl.model.document.acl import Log, Rule
 from vswitchctl.model.document.declaration import key
 

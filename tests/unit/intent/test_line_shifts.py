@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from vswitchctl.intent.line_shifts import MAX_ENTRIES, LineShifts, find_shifts
+from vswitchctl.intent.topologies.line_shifts import MAX_ENTRIES, LineShifts, find_shifts
 
 UNUSUAL_SOURCES = (
     "",

@@ -10,7 +10,7 @@ from tests.support.database.clients import Open, connect
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.waiting import until
 from vswitchctl.errors import NotFound
-from vswitchctl.intent.saved_rows import RowFile
+from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.model.topology import Topology
 
 __all__ = ["connect"]

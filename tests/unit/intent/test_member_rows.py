@@ -10,11 +10,11 @@ from tests.support.database.clients import Client, Open, connect
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from tests.support.waiting import until
 from vswitchctl.drivers.ovsidl.rows import PlainColumns
-from vswitchctl.intent import joined_nic_rows
-from vswitchctl.intent.joined_nic_notes import read_notes
-from vswitchctl.intent.joined_nic_rows import JoinedNicsCommand
-from vswitchctl.intent.own_rows import read_joined_nics
-from vswitchctl.intent.tables import MEMBER
+from vswitchctl.intent.joined_nics import rows as joined_nic_rows
+from vswitchctl.intent.joined_nics.notes import read_notes
+from vswitchctl.intent.joined_nics.rows import JoinedNicsCommand
+from vswitchctl.intent.reports.own_rows import read_joined_nics
+from vswitchctl.intent.topologies.tables import MEMBER
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.vm_references import JoinedInterface

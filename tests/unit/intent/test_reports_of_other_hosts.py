@@ -8,7 +8,7 @@ from tests.support.database.intent_server import unclustered_server
 from tests.support.samples.migration_views import CAME
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.migration_rows import MigrationRows
+from vswitchctl.intent.reports.migration_rows import MigrationRows
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.topology.load import load_text
 

@@ -16,13 +16,13 @@ from hypothesis import strategies as st
 from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
-from vswitchctl.intent.extra_keys import keys_without_column
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.row_diff import operations
-from vswitchctl.intent.rows import UPLINKS, Part, allocate_positions, to_part
 from vswitchctl.intent.schema_file import DATABASE, schema_path
-from vswitchctl.intent.tables import (
+from vswitchctl.intent.topologies.allocation import allocate_meters, allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.extra_keys import keys_without_column
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.row_diff import operations
+from vswitchctl.intent.topologies.rows import UPLINKS, Part, allocate_positions, to_part
+from vswitchctl.intent.topologies.tables import (
     ARRIVAL,
     CLAIM,
     CLAIMS,

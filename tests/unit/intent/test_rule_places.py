@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.intent.rule_places import RULE_NUMBER_GAP, allocate_rule_numbers
+from vswitchctl.intent.topologies.rule_places import RULE_NUMBER_GAP, allocate_rule_numbers
 from vswitchctl.model.document.acl import MAX_RULES, Rule
 
 

@@ -8,11 +8,11 @@ from random import Random
 import pytest
 
 from tests.support.call_counts import calls_of
-from vswitchctl.intent import joined_nic_claims
-from vswitchctl.intent.joined_nic_allocation import JoinedNicRowBuilder
-from vswitchctl.intent.joined_nic_claims import Claims
-from vswitchctl.intent.joined_nic_locks import OwnNotes
-from vswitchctl.intent.joined_nic_notes import Notes, dispute_note, handover_note, locks_of, veto_note
+from vswitchctl.intent.joined_nics import claims as joined_nic_claims
+from vswitchctl.intent.joined_nics.allocation import JoinedNicRowBuilder
+from vswitchctl.intent.joined_nics.claims import Claims
+from vswitchctl.intent.joined_nics.locks import OwnNotes
+from vswitchctl.intent.joined_nics.notes import Notes, dispute_note, handover_note, locks_of, veto_note
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
 from vswitchctl.model.state.migrated_vms import Move

@@ -12,7 +12,7 @@ from tests.support.samples.acl_lan import lan
 from tests.support.samples.rich_topology import RICH
 from tests.support.simulation.changing_site import ChangingSite
 from vswitchctl.compiler.vm_nics import _vm_nodes
-from vswitchctl.intent.allocation import _resources_of_nodes
+from vswitchctl.intent.topologies.allocation import _resources_of_nodes
 from vswitchctl.model.derived import DerivedCache, derived_index
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import _linked_nodes

@@ -18,10 +18,10 @@ from vswitchctl.drivers.openflow.ports import parse_port_names
 from vswitchctl.drivers.openflow.wire import MessageType
 from vswitchctl.drivers.ovsdb.observed_state import restrict_to_topologies
 from vswitchctl.errors import Conflict, Unreachable
-from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
-from vswitchctl.intent.device_claims import Claims, check_claims
-from vswitchctl.intent.rows import to_part
-from vswitchctl.intent.tables import CLAIMS
+from vswitchctl.intent.topologies.allocation import allocate_tags, allocate_zones, claims
+from vswitchctl.intent.topologies.device_claims import Claims, check_claims
+from vswitchctl.intent.topologies.rows import to_part
+from vswitchctl.intent.topologies.tables import CLAIMS
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import RemoteSwitch, local_part, placement, remote_switches
 from vswitchctl.model.state.resources import (

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.samples.moving_vm import NIC, topology
 from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
-from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
+from vswitchctl.intent.topologies.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts

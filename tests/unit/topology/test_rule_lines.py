@@ -11,10 +11,10 @@ import pytest
 from tests.support.samples.prepared import prepared
 from vswitchctl.changes.requests import PolicyRequest
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.row_decoding import sources_of
-from vswitchctl.intent.row_diff import operations
-from vswitchctl.intent.rows import to_part
+from vswitchctl.intent.topologies.allocation import allocate_tags
+from vswitchctl.intent.topologies.row_decoding import sources_of
+from vswitchctl.intent.topologies.row_diff import operations
+from vswitchctl.intent.topologies.rows import to_part
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import TopologyBuilder, load_text

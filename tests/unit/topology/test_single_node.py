@@ -12,7 +12,7 @@ from tests.support.samples.prepared import prepared
 from tests.support.simulation.policies import document
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.history import apply_patch, document_of, form_of, forms_of, undo_patch
+from vswitchctl.intent.topologies.history import apply_patch, document_of, form_of, forms_of, undo_patch
 from vswitchctl.model.document.node_change import NodeDocument, links_at
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Link, Topology

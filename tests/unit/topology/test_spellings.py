@@ -13,9 +13,9 @@ import yaml
 
 from tests.support.samples.host_facts import healthy
 from vswitchctl.diagnostics.doctor import subnets
-from vswitchctl.intent.history import document_of, form_of
-from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import to_part
+from vswitchctl.intent.topologies.history import document_of, form_of
+from vswitchctl.intent.topologies.row_decoding import to_stored
+from vswitchctl.intent.topologies.rows import to_part
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology

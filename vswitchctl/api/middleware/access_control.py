@@ -27,7 +27,7 @@ from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.http_server.limits import ApiLimits, Buckets, Slots, site_of, unread
 from vswitchctl.http_server.peer import Peer
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.api_requests import ACTING, ORIGIN_HEADER, USER_HEADER, USER_NAME
 from vswitchctl.model.views.common import Problem

@@ -20,7 +20,7 @@ from vswitchctl.topology.queries.dhcp import lease_time_of
 def renumbered_joined_nics(stored: Stored, topology: Topology) -> tuple[JoinedNic, ...]:
     """Predict the new IP addresses of the VMs that joined a network through their libvirt XML.
 
-    The prediction uses the same algorithm as the real assignment (see `intent/joined_nic_allocation.py`).
+    The prediction uses the same algorithm as the real assignment (see `intent/joined_nics/allocation.py`).
     The real addresses can still differ if two hosts compete for the same free address.
     """
     if not stored.joined_nics:

@@ -19,8 +19,8 @@ from vswitchctl.diagnostics.telemetry.journal_file import JournalFile
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError
 from vswitchctl.hosts.recovery.saved_intent import FILE_NAME
-from vswitchctl.intent.saved_rows import RowFile
-from vswitchctl.intent.tables import HOST
+from vswitchctl.intent.copies.saved_rows import RowFile
+from vswitchctl.intent.topologies.tables import HOST
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.pki.directory import Directory
 from vswitchctl.runtime.time_scale import scaled

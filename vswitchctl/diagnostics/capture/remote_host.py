@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.capture.stream import MAX_BUFFER_BYTES, CaptureStrea
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter
 from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
 from vswitchctl.runtime.time_scale import scaled

@@ -36,8 +36,8 @@ from vswitchctl.diagnostics.inventory.views import (
     topology_view,
 )
 from vswitchctl.errors import NotFound
-from vswitchctl.intent.confirmations import read_with_unconfirmed
 from vswitchctl.intent.full_replica import Database, read_including
+from vswitchctl.intent.topologies.confirmations import read_with_unconfirmed
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.model.views.entities import GenerationView, NetworkView

@@ -143,7 +143,7 @@ def _group_addresses(rows: Iterable[Row]) -> defaultdict[tuple[str, str], set[st
 
 
 def _addresses_of(row: Row) -> Iterator[tuple[str, str]]:
-    """Yield (network, address) for a NIC or a lock, whose rows `intent/joined_nic_notes.py` describes."""
+    """Yield (network, address) for a NIC or a lock, whose rows `intent/joined_nics/notes.py` describes."""
     network = str(row.get("network", ""))
     if network:
         yield from ((network, address) for address in str(row.get("ip", "")).split())

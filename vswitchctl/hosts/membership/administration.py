@@ -16,7 +16,7 @@ from vswitchctl.hosts.membership.database_role import DatabaseRole, configured_l
 from vswitchctl.hosts.membership.join_token import JoinToken, digest
 from vswitchctl.hosts.membership.setup import check_host_name
 from vswitchctl.hosts.membership.store import RosterStore
-from vswitchctl.intent.reserved_nics import reserve_host_addresses
+from vswitchctl.intent.joined_nics.reserved_nics import reserve_host_addresses
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.pki import pem
 from vswitchctl.settings import Settings

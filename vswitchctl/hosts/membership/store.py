@@ -11,7 +11,7 @@ from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import ApplyError, NotFound, Unreachable
-from vswitchctl.intent.tables import CLUSTER_RECORD, HOST, MAINTENANCE, TUNNEL_KEY
+from vswitchctl.intent.topologies.tables import CLUSTER_RECORD, HOST, MAINTENANCE, TUNNEL_KEY
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 

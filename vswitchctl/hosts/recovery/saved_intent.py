@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Fact
 from vswitchctl.runtime.time_scale import scaled

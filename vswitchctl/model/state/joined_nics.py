@@ -68,7 +68,7 @@ class JoinedNic(NamedTuple):
     - `zone` is the NIC's conntrack zone, and `meter` is its block of meter IDs. Neither is shared with an
       interface from the topology file.
     - `since` gives the order in which the NICs joined. If records have the same MAC address, name or VM, the
-      earliest record wins. A host can forge this value, so `intent/joined_nic_claims.py` corrects the order.
+      earliest record wins. A host can forge this value, so `intent/joined_nics/claims.py` corrects the order.
     - `name_rank` orders VMs that have the same name in one network. The VM that has had the name longest has
       the lowest rank. A reference of the form NETWORK/DOMAIN means that VM.
     """

@@ -14,7 +14,7 @@ from vswitchctl.cluster.api_errors import error_from_response
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.vms import (
     EvacuationProgress,

@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection, Generator, Mapping
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
-from vswitchctl.intent.allocation import claims
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.topologies.allocation import claims
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.domains import Domain

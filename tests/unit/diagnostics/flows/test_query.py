@@ -21,7 +21,7 @@ from vswitchctl.diagnostics.flows.query import (
     with_zero_counters,
 )
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.intent.allocation import allocate_tags
+from vswitchctl.intent.topologies.allocation import allocate_tags
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts

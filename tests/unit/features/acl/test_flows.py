@@ -20,10 +20,10 @@ from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
 from vswitchctl.features.acl.compile_rules import AclSets, remove_covered_terms
 from vswitchctl.features.acl.flow_budget import MAX_FLOWS_PER_ACL, acl_costs, check_acl_costs
-from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
-from vswitchctl.intent.device_claims import Claims
-from vswitchctl.intent.rows import to_part
-from vswitchctl.intent.tables import CLAIMS
+from vswitchctl.intent.topologies.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.device_claims import Claims
+from vswitchctl.intent.topologies.rows import to_part
+from vswitchctl.intent.topologies.tables import CLAIMS
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.flow import Flow, FlowTable, table_id
 from vswitchctl.model.flow import cookie as flow_cookie

@@ -12,7 +12,7 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.drivers.ovsdb.bonds import link_down_status
-from vswitchctl.intent.allocation import claims
+from vswitchctl.intent.topologies.allocation import claims
 from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.resources import (

@@ -14,7 +14,7 @@ from vswitchctl.features.conntrack.revoked_connections import (
     find_tightened_zones,
     zones_by_acls,
 )
-from vswitchctl.intent.allocation import allocate_zones
+from vswitchctl.intent.topologies.allocation import allocate_zones
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology

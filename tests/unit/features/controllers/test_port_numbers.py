@@ -9,9 +9,9 @@ import pytest
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.errors import Conflict
 from vswitchctl.features.controllers.plan import warn_of_change
-from vswitchctl.intent.changed_rows import rebuild_rows
-from vswitchctl.intent.port_number_keys import read_port_numbers
-from vswitchctl.intent.row_decoding import numbers_only, to_stored
+from vswitchctl.intent.topologies.changed_rows import rebuild_rows
+from vswitchctl.intent.topologies.port_number_keys import read_port_numbers
+from vswitchctl.intent.topologies.row_decoding import numbers_only, to_stored
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology

@@ -9,7 +9,7 @@ import pytest
 from openflow_apps.qos.app import APP
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.compile import port_limits
-from vswitchctl.intent.allocation import allocate_meters
+from vswitchctl.intent.topologies.allocation import allocate_meters
 from vswitchctl.model.meter import NUMBERS, meter_id
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchNetwork, SwitchPort
@@ -74,7 +74,7 @@ def test_numbers_are_kept_and_the_lowest_free_one_is_next() -> None:
 
 
 def test_there_are_only_so_many_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vswitchctl.intent.allocation.NUMBERS", range(1))
+    monkeypatch.setattr("vswitchctl.intent.topologies.allocation.NUMBERS", range(1))
     with pytest.raises(Conflict, match="no meter is left for the rate limits of endpoint 'wan'"):
         allocate_meters(topology({"dscp": 0}), {})
     assert meter_id(NUMBERS[-1], 7) == 0x2FFFF

@@ -11,7 +11,7 @@ from tests.support.traffic.reachability import expected_pairs, routed_pairs
 from vswitchctl.compiler.compile import TopologyCompiler, compile_topology
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.switch_assembly import switches_for_flows
-from vswitchctl.intent.allocation import allocate_tags, allocate_zones
+from vswitchctl.intent.topologies.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts

@@ -11,7 +11,7 @@ from tests.support.call_counts import calls
 from tests.support.samples.many_vms import FEW, MANY, stored
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.compiler.compile import Compiler, compile_topology, with_placeholder_ofports
-from vswitchctl.intent.runtime_state import RuntimeState
+from vswitchctl.intent.reports.runtime_state import RuntimeState
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState

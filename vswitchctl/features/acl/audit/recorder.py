@@ -16,8 +16,8 @@ from vswitchctl.errors import ApplyError, Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.features.acl.audit.records import Record, RecordFiles, record_cookie
 from vswitchctl.features.dns_rules.views import recent_names
-from vswitchctl.intent.confirmations import read_with_unconfirmed
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.topologies.confirmations import read_with_unconfirmed
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import CountedFlow, cookie
 from vswitchctl.model.state.holders import Holder, InstalledHolders

@@ -18,7 +18,7 @@ from vswitchctl.errors import Conflict, Forbidden, RetryableError, Unreachable, 
 from vswitchctl.features.acl.audit.recorder import Recorder
 from vswitchctl.features.acl.audit.suggestions import suggest_rules
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, AuditRecordView, ClearedAuditView

@@ -1,0 +1,51 @@
+"""Count the addresses that this host assigns to its VMs against its quota."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from vswitchctl.intent.joined_nics.notes import ADDRESS, Note, split_subject
+from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.host_quota import find_exceeded_quota
+from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT
+
+
+class AddressQuota:
+    """The addresses of one topology that a host uses or has locked, by network."""
+
+    def __init__(
+        self, host: str, topology: Topology, rows: Iterable[JoinedNic], locks: Iterable[Note]
+    ) -> None:
+        self._networks = topology.networks
+        self._used_here = defaultdict[str, set[str]](set)
+        self._used_elsewhere = defaultdict[str, set[str]](set)
+        for row in rows:
+            addresses = self._used_here if row.host == host else self._used_elsewhere
+            addresses[row.network].update(map(strip_prefix_length, row.ip.split()))
+        for lock in locks:
+            subject = split_subject(lock.subject)
+            words = subject.value.split(" ")
+            if subject.kind == ADDRESS and len(words) == 2:
+                network, address = words
+                self._used_here[network].add(address)
+
+    def take(self, network_name: str, addresses: Iterable[str]) -> str:
+        """Count the addresses of a NIC and return '', or return why the NIC may not have them.
+
+        An address that any host already uses is always allowed. An address that another host uses as well,
+        as during a migration, does not count against the quota.
+        """
+        here = self._used_here[network_name]
+        elsewhere = self._used_elsewhere[network_name]
+        network = self._networks.get(network_name)
+        new = set(map(strip_prefix_length, addresses)) - here - elsewhere
+        if new and network:
+            reason = find_exceeded_quota(network.subnets, network.range, here - elsewhere, new)
+            if reason:
+                remedy = "start the VM on another host, or add addresses"
+                return f"{NO_ADDRESS_LEFT} for this host, because {reason}; {remedy}"
+        here.update(new)
+        return ""

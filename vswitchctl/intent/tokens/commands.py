@@ -1,0 +1,87 @@
+"""Add and remove API tokens in the intent database, which stores only the hash of each secret."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, NamedTuple
+
+from vswitchctl.errors import Conflict, NotFound
+from vswitchctl.intent.topologies.row_diff import Operation
+from vswitchctl.intent.topologies.tables import TOKENS, TOPOLOGY
+from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
+from vswitchctl.model.views.tokens import StoredToken, TenantName, tenant_name
+from vswitchctl.topology.similar_names import list_some
+
+
+class AddTokenCommand(UserWrite):
+    """Stores an API token. Raises Conflict if another token has the same name."""
+
+    def __init__(self, token: StoredToken) -> None:
+        self._token = token
+
+    def build(self, tables: Any) -> Outcome:
+        token = self._token
+        if any(row.name == token.name for row in tables[TOKENS].rows.values()):
+            raise Conflict(
+                f"a token named '{token.name}' already exists",
+                "revoke the existing token, or choose another name",
+            )
+        row = {
+            "id": token.id,
+            "name": token.name,
+            "role": token.role.value,
+            "tenant": token.tenant,
+            "digest": token.digest,
+            "created": token.created,
+            "expires": ["set", [] if token.expires is None else [token.expires]],
+        }
+        return Outcome([{"op": "insert", "table": TOKENS, "row": row}])
+
+
+class RemoveTokenCommand(UserWrite):
+    """Deletes an API token by its ID. Raises NotFound if the token does not exist."""
+
+    def __init__(self, token_id: str) -> None:
+        self._id = token_id
+
+    def build(self, tables: Any) -> Outcome:
+        if not any(row.id == self._id for row in tables[TOKENS].rows.values()):
+            raise NotFound(
+                f"token '{self._id}' does not exist", "to list the tokens, run: vswitchctl token list"
+            )
+        return Outcome([{"op": "delete", "table": TOKENS, "where": [["id", "==", self._id]]}])
+
+
+class EndedTokens(NamedTuple):
+    """The names of the tokens that a change of a topology revokes."""
+
+    names: tuple[str, ...] = ()
+
+    def operations(self) -> list[Operation]:
+        return [{"op": "delete", "table": TOKENS, "where": [["name", "==", name]]} for name in self.names]
+
+    def added_to(self, summary: str) -> str:
+        """Name the tokens in the summary of a generation."""
+        return f"{summary}; tokens revoked: {list_some(self.names)}" if self.names else summary
+
+
+def covering_scopes(topology: str, tenant: str) -> set[TenantName]:
+    """Return the scopes of the tokens that a tenant of a topology keeps alive."""
+    return {TenantName(tenant), TenantName(tenant, topology)}
+
+
+def find_ended_tokens(tables: Any, topology: str, tenants: Collection[str]) -> EndedTokens:
+    """Return the tokens that end when a topology gets these tenants.
+
+    A token stays only if its tenant exists both before and after the change. A new tenant therefore does not
+    inherit a token that a release before 0.10.0 has left behind.
+    """
+    tokens = [row for row in tables[TOKENS].rows.values() if row.tenant]
+    if not tokens:
+        return EndedTokens()
+    lasting = set[TenantName]()
+    for row in tables[TOPOLOGY.name].rows.values():
+        for tenant in row.tenants:
+            if row.name != topology or tenant.name in tenants:
+                lasting |= covering_scopes(row.name, tenant.name)
+    return EndedTokens(tuple(sorted(row.name for row in tokens if tenant_name(row.tenant) not in lasting)))

@@ -1,0 +1,1 @@
+"""Store the topologies and their history as rows, and allocate their numbers."""

@@ -1,0 +1,74 @@
+"""Store the encrypted text of a topology file in the row of its generation.
+
+No replica contains the column `text`. A daemon selects the column from the server when it needs one text.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.drivers.processes.database_copy import transact
+from vswitchctl.intent.schema_file import DATABASE
+from vswitchctl.intent.topologies.history_rows import INDIRECT, NEW_GENERATION, StoredHistory, is_file_digest
+from vswitchctl.intent.topologies.row_diff import Operation
+from vswitchctl.intent.topologies.tables import GENERATION
+
+MAX_TEXT_BYTES: Final = 2**20
+"""The maximum size of one text after compression and encryption. A larger text is not stored."""
+
+MAX_HISTORY_TEXT_BYTES: Final = 4 * MAX_TEXT_BYTES
+"""The maximum size of all stored texts of one topology. The oldest texts are deleted first."""
+
+
+class EncryptedText(NamedTuple):
+    """The text of a generation.
+
+    `token` is the encrypted text, and `digest` identifies its content.
+
+    If only `digest` is set, a size limit prevents keeping the text. If only `token` is set, the text belongs
+    to an earlier generation, and lacks the later changes.
+    """
+
+    digest: str = ""
+    token: str = ""
+
+    def indirect(self) -> EncryptedText:
+        """Return the same text, with a mark that says that no user has applied it as a file."""
+        return self._replace(digest=INDIRECT + self.digest) if is_file_digest(self.digest) else self
+
+
+def text_operations(text: EncryptedText, generation: int, past: StoredHistory | None) -> list[Operation]:
+    """Return the operations that store a text, and that delete older texts beyond the size limit.
+
+    If `past` lacks the generation, an earlier operation of the transaction must insert the generation.
+    """
+    rows = dict(past.rows) if past is not None else {}
+    row = rows.pop(generation, None)
+    former_digest = "" if row is None else row.text_digest
+    if is_file_digest(former_digest):
+        # The generation still counts as applied from a file if the web UI changes only a comment in it.
+        text = text._replace(digest=text.digest.removeprefix(INDIRECT))
+    is_from_earlier_generation = bool(text.token) and not text.digest
+    if text.digest == former_digest and not is_from_earlier_generation:
+        return []
+    token = text.token if len(text.token) <= MAX_TEXT_BYTES else ""
+    reference = ["named-uuid", NEW_GENERATION] if row is None else ["uuid", str(row.uuid)]
+    operations = [_update(reference, text=token, text_size=len(token), text_digest=text.digest)]
+    total = len(token)
+    for older in reversed(rows.values()):
+        total += older.text_size
+        if older.text_size and total > MAX_HISTORY_TEXT_BYTES:
+            operations.append(_update(["uuid", str(older.uuid)], text="", text_size=0))
+    return operations
+
+
+def select_text(server: str, row_uuid: str) -> EncryptedText:
+    """Read the text in one row of table Generation from a server. Raises Unreachable and UserError."""
+    where = [["_uuid", "==", ["uuid", row_uuid]]]
+    select = {"op": "select", "table": GENERATION, "where": where, "columns": ["text_digest", "text"]}
+    rows = transact(server, DATABASE, [select])[0]["rows"]
+    return EncryptedText(rows[0]["text_digest"], rows[0]["text"]) if rows else EncryptedText()
+
+
+def _update(reference: list[str], **columns: Any) -> Operation:
+    return {"op": "update", "table": GENERATION, "where": [["_uuid", "==", reference]], "row": columns}
