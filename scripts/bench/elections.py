@@ -33,8 +33,8 @@ from usage import cpu_seconds, processes_beside
 from tests.support.api.rest import rest
 from tests.support.lab.labs import Lab
 from tests.support.waiting import until
-from vswitchctl.cluster.election_timer import seconds_for
-from vswitchctl.cluster.status_text import RaftStatus, parse_status
+from vswitchctl.cluster.database.election_timer import seconds_for
+from vswitchctl.cluster.database.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsidl.call import call
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.lab.machine import Machine

@@ -14,7 +14,7 @@ import pytest
 from tests.support.database.clients import Client, lans, rich
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from vswitchctl.cli.main import run as type_command
-from vswitchctl.cluster import members
+from vswitchctl.cluster.database import members
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError

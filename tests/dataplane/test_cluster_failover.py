@@ -14,11 +14,11 @@ from tests.support.database import cluster_hosts
 from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.waiting import until
-from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.cluster.faults import faults
-from vswitchctl.cluster.known_members import KnownMembers
-from vswitchctl.cluster.quorum import has_lost_quorum
-from vswitchctl.cluster.records import ClusterRecord, Contact, Location
+from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+from vswitchctl.cluster.database.faults import faults
+from vswitchctl.cluster.database.known_members import KnownMembers
+from vswitchctl.cluster.database.quorum import has_lost_quorum
+from vswitchctl.cluster.database.records import ClusterRecord, Contact, Location
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
 from vswitchctl.hosts.maintenance.database_member import MAX_HANDOVERS, DatabaseMember

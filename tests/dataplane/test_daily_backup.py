@@ -15,9 +15,9 @@ from tests.support.commands import run
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client
 from tests.support.samples.host_facts import healthy
-from vswitchctl.cluster import backup_record
-from vswitchctl.cluster.backup_record import backup_fact, expect_backups
-from vswitchctl.cluster.daily_backup import take_daily_backup
+from vswitchctl.cluster.backups import record as backup_record
+from vswitchctl.cluster.backups.daily import take_daily_backup
+from vswitchctl.cluster.backups.record import backup_fact, expect_backups
 from vswitchctl.diagnostics.doctor import backups
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.intent.copies.restore import Restore

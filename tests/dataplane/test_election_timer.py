@@ -6,9 +6,9 @@ import time
 
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.waiting import until
-from vswitchctl.cluster.election_timer import CELLS_PER_SECOND
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.own_member import LocalMemberMonitor
+from vswitchctl.cluster.database.election_timer import CELLS_PER_SECOND
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.own_member import LocalMemberMonitor
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema, transact
 
 

@@ -17,9 +17,9 @@ from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.full_disk import full, leave_room, small_disk
 from tests.support.waiting import until
-from vswitchctl.cluster.faults import faults
-from vswitchctl.cluster.member_repair import repair_member
-from vswitchctl.cluster.own_member import LocalMemberMonitor
+from vswitchctl.cluster.database.faults import faults
+from vswitchctl.cluster.database.member_repair import repair_member
+from vswitchctl.cluster.database.own_member import LocalMemberMonitor
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.member_file import read_topology_names
 from vswitchctl.errors import Unreachable, UserError

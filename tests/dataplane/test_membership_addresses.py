@@ -9,8 +9,8 @@ from ipaddress import ip_address
 import pytest
 
 from tests.support.database.only_member import SUBNET, Member
-from vswitchctl.cluster.known_members import KnownMembers
-from vswitchctl.cluster.raft_addresses import replace_addresses
+from vswitchctl.cluster.database.known_members import KnownMembers
+from vswitchctl.cluster.database.raft_addresses import replace_addresses
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, Forbidden, UserError
 from vswitchctl.hosts.membership import decisions

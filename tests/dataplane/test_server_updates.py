@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.database.cluster_hosts import Host, hosts, site
 from tests.support.waiting import until
-from vswitchctl.cluster import server_update
+from vswitchctl.cluster.database import server_update
 from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.intent_server import IntentServer

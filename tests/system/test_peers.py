@@ -17,7 +17,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.daemon.two_hosts import Host, two_hosts
 from tests.support.waiting import PATIENCE, until
-from vswitchctl.cluster.peers import IDLE_TIMEOUT
+from vswitchctl.cluster.daemons.peers import IDLE_TIMEOUT
 from vswitchctl.pki import authority as certificates
 from vswitchctl.pki.authority import Directory
 

@@ -18,8 +18,8 @@ from fastapi import Depends, Request
 from pydantic import ValidationError
 
 from vswitchctl.api.dependencies import caller_of
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.known_members import KnownMembers
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER

@@ -17,7 +17,7 @@ from fastapi import Request
 
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled
 from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, invalid_cursor_error
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.errors import RetryableError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort

@@ -11,7 +11,7 @@ from vswitchctl.changes.plan import Planner
 from vswitchctl.changes.progress import Operations
 from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.changes.writer import TopologyWriter
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.capture.service import CaptureService
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS

@@ -18,7 +18,7 @@ from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, 
 from vswitchctl.api.fan_out import outcome, parsed, peers_of, question_of
 from vswitchctl.api.topology_parsing import FileName, read_document
 from vswitchctl.changes.proposal import Proposal, ProposedChange, encode_proposal
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest

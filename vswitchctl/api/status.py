@@ -13,9 +13,9 @@ from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.fan_out import Peers, located, parsed
 from vswitchctl.api.host import Host
 from vswitchctl.api.routes.hosts import own_views, read_others
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.named_hosts import read_named_hosts
-from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.daemons.silent_host import silent_host
+from vswitchctl.cluster.database.named_hosts import read_named_hosts
 from vswitchctl.diagnostics.doctor.hosts import compare_hosts
 from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status, weigh_status
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints

@@ -116,11 +116,11 @@ class Transport:
         If the reply lists unreachable hosts, record them so that the CLI can report them later.
         """
         if self._missing is not None and UNREACHABLE_HOSTS_HEADER in response.headers:
-            from vswitchctl.cluster.api_errors import unreachable_hosts
+            from vswitchctl.cluster.daemons.api_errors import unreachable_hosts
 
             self._missing.update(unreachable_hosts(response))
         if response.is_error:
-            from vswitchctl.cluster.api_errors import error_from_response
+            from vswitchctl.cluster.daemons.api_errors import error_from_response
 
             raise error_from_response(response)
 
@@ -199,7 +199,7 @@ class Transport:
         try:
             return model.model_validate_json(content)
         except ValidationError as error:
-            from vswitchctl.cluster.api_errors import error_from_problem
+            from vswitchctl.cluster.daemons.api_errors import error_from_problem
             from vswitchctl.model.views.common import Problem
 
             try:

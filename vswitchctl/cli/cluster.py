@@ -63,7 +63,7 @@ def init(
     The host keeps its topologies, and its daemon is restarted. If you have set up a cluster with the 'pki'
     and 'db' commands, run this command on the host that has the CA keys. All members then receive the keys.
     """
-    from vswitchctl.cluster.ports import describe_ports, member_sockets
+    from vswitchctl.cluster.daemons.ports import describe_ports, member_sockets
     from vswitchctl.daemon import launch
     from vswitchctl.drivers.host_firewall import describe_opening_ports
     from vswitchctl.hosts.membership.database_role import DatabaseRole
@@ -156,7 +156,7 @@ def join(
     The host takes the name in the token, and its daemon is restarted. The host's private keys are created on
     this host and never leave it.
     """
-    from vswitchctl.cluster.members import check_reachable
+    from vswitchctl.cluster.database.members import check_reachable
     from vswitchctl.daemon import launch
     from vswitchctl.hosts.membership.join_token import decode_token
     from vswitchctl.hosts.membership.setup import join_cluster

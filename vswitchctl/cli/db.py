@@ -26,8 +26,8 @@ from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.cluster.backup import DatabaseMaintenance
-    from vswitchctl.cluster.members import Cluster
+    from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+    from vswitchctl.cluster.database.members import Cluster
     from vswitchctl.intent.copies.restore import Restored
     from vswitchctl.model.views.database import ClusterView, MemberView
     from vswitchctl.settings import Settings
@@ -201,8 +201,8 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
     The output shows which member is the leader, and which members are reachable. The exit code is 1 if the
     cluster has no majority.
     """
-    from vswitchctl.cluster.faults import faults
-    from vswitchctl.cluster.ports import find_listening_servers
+    from vswitchctl.cluster.daemons.ports import find_listening_servers
+    from vswitchctl.cluster.database.faults import faults
     from vswitchctl.model.views.health import Health
 
     view = _cluster(ctx).status()
@@ -265,7 +265,7 @@ def daily_backup(ctx: typer.Context, json: JsonOption = False) -> None:
     A systemd timer runs this command every day. It keeps the latest backup, and the first of each of the last
     14 days that have one. It does nothing if this host is not a member, or if the database has no topology.
     """
-    from vswitchctl.cluster.daily_backup import take_daily_backup
+    from vswitchctl.cluster.backups.daily import take_daily_backup
 
     outcome = take_daily_backup(_load_settings_as_root(ctx))
     _print_result(json, {"file": outcome.file}, outcome.summary)
@@ -378,13 +378,13 @@ def upgrade(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def _cluster(ctx: typer.Context) -> Cluster:
-    from vswitchctl.cluster.members import Cluster
+    from vswitchctl.cluster.database.members import Cluster
 
     return Cluster(_load_settings_as_root(ctx))
 
 
 def _maintenance(ctx: typer.Context) -> DatabaseMaintenance:
-    from vswitchctl.cluster.backup import DatabaseMaintenance
+    from vswitchctl.cluster.backups.backup import DatabaseMaintenance
 
     return DatabaseMaintenance(_load_settings_as_root(ctx))
 

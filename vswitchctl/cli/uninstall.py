@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from vswitchctl import config_file
 from vswitchctl.cli.common.output import error_line, print_lines, warning_line
-from vswitchctl.cluster.departure import Departure
+from vswitchctl.cluster.database.departure import Departure
 from vswitchctl.daemon import launch
 from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.drivers.host_ports import moved_devices

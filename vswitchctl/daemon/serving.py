@@ -14,11 +14,11 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.server import Tcp, serve
 from vswitchctl.api.status import find_watched_problems
 from vswitchctl.changes.unconfirmed_rollback import UnconfirmedChanges
-from vswitchctl.cluster.backup_record import expect_backups
-from vswitchctl.cluster.member_repair import repair_member
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.backups.record import expect_backups
+from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.cluster.database.member_repair import repair_member
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.daemon.certificate_renewal import CertificateRenewal
 from vswitchctl.daemon.loop_setup import ChangeNotifier
 from vswitchctl.daemon.readiness import report_ready, started_by_systemd

@@ -14,7 +14,7 @@ from typing import Any
 from ovs.db import idl
 from ovsdbapp.backend.ovs_idl import idlutils
 
-from vswitchctl.cluster.quorum import has_lost_quorum
+from vswitchctl.cluster.database.quorum import has_lost_quorum
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.drivers.full_disk import explain_failed_write
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Protocol
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.feature import Hooks, load_hooks

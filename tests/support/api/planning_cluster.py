@@ -23,7 +23,7 @@ from vswitchctl.api import problems
 from vswitchctl.api.app import ROUTES
 from vswitchctl.api.middleware.access_control import calls_of
 from vswitchctl.changes.plan import Planner
-from vswitchctl.cluster.api_errors import Reply, error_from_response
+from vswitchctl.cluster.daemons.api_errors import Reply, error_from_response
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.errors import Unreachable

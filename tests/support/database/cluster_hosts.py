@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from tests.support.database.authorities import Authority
 from tests.support.paths import short_directory
 from tests.support.switch.instances import wait_exit
-from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.settings import Settings
 

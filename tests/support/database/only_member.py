@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from unittest.mock import patch
 
-from vswitchctl.cluster.records import Contact, Location
+from vswitchctl.cluster.database.records import Contact, Location
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.hosts.membership.administration import Administration
 from vswitchctl.hosts.membership.client import request_join

@@ -23,7 +23,7 @@ from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import settled
 from vswitchctl.api.server import ApiServer
 from vswitchctl.cli.main import run as type_command
-from vswitchctl.cluster.api_errors import Reply, unreachable_hosts
+from vswitchctl.cluster.daemons.api_errors import Reply, unreachable_hosts
 from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.http_server.tls import peer_address
 from vswitchctl.intent.topologies.allocation import allocate_tags

@@ -23,7 +23,7 @@ from vswitchctl.api.fan_out import Alone
 from vswitchctl.api.server import ApiServer
 from vswitchctl.cli.common.durations import parse_since
 from vswitchctl.client import Client
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.acls import AclLogLine

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.settings import Settings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vswitchctl.cluster import daily_backup
+from vswitchctl.cluster.backups import daily as daily_backup
 from vswitchctl.daemon import launch
 from vswitchctl.settings import Settings
 

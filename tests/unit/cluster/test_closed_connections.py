@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import httpx
 import pytest
 
-from vswitchctl.cluster.peers import Transport
+from vswitchctl.cluster.daemons.peers import Transport
 
 
 class ClosingHandler(BaseHTTPRequestHandler):

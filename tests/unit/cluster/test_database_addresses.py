@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from vswitchctl.cluster.status_text import parse_status
+from vswitchctl.cluster.database.status_text import parse_status
 from vswitchctl.errors import InternalError, UserError
 from vswitchctl.model.document.ovsdb_addresses import check_private_way, hosts_of, member_address
 from vswitchctl.settings import Settings

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.liveness import is_daemon_running, is_daemon_working, is_host_alive
+from vswitchctl.cluster.daemons.liveness import is_daemon_running, is_daemon_working, is_host_alive
 from vswitchctl.errors import ApplyError, InternalError, NotFound, RetryableError, Unreachable
 
 

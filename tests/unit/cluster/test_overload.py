@@ -10,8 +10,8 @@ from typing import Any
 
 from tests.support.database.clients import SECONDS, Open, connect, document_write, lans
 from tests.support.database.intent_server import unclustered_server
-from vswitchctl.cluster.api_errors import error_from_problem
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import error_from_problem
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import RetryableError
 from vswitchctl.intent.full_replica import FullReplica

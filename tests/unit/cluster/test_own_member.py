@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from vswitchctl.cluster.own_member import CHECK_INTERVAL, RETRY_INTERVAL, LocalMemberMonitor
+from vswitchctl.cluster.database.own_member import CHECK_INTERVAL, RETRY_INTERVAL, LocalMemberMonitor
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.database import ClusterView, MemberView
 

@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import httpx
 import pytest
 
-from vswitchctl.cluster.peers import DEAD_HOST_TIMEOUT, MAX_SMALL_BODY_BYTES, Transport
+from vswitchctl.cluster.daemons.peers import DEAD_HOST_TIMEOUT, MAX_SMALL_BODY_BYTES, Transport
 
 TIME_SCALE = "VSWITCHCTL_TIME_SCALE"
 
@@ -55,7 +55,7 @@ def test_a_long_body_may_wait_until_a_busy_daemon_reads_it(url: str, length: int
 def test_the_kernel_takes_the_options_with_short_timeouts_too() -> None:
     program = """
 import socket
-from vswitchctl.cluster.peers import WATCHED
+from vswitchctl.cluster.daemons.peers import WATCHED
 with socket.socket() as connection:
     for option in WATCHED:
         connection.setsockopt(*option)

@@ -6,7 +6,7 @@ from itertools import pairwise
 
 import pytest
 
-from vswitchctl.cluster.server_update import can_spare_this_member, seconds_until_turn
+from vswitchctl.cluster.database.server_update import can_spare_this_member, seconds_until_turn
 from vswitchctl.model.views.database import ClusterView, MemberView
 
 

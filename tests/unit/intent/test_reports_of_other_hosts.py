@@ -6,7 +6,7 @@ from tests.support.api.served_tls import host_files
 from tests.support.database.clients import connect
 from tests.support.database.intent_server import unclustered_server
 from tests.support.samples.migration_views import CAME
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.reports.migration_rows import MigrationRows
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost

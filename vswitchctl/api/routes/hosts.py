@@ -17,7 +17,7 @@ from vswitchctl.api.fan_out import EverywhereDep, is_of_one, outcome, parsed, pe
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.model.state.hosts import StoredHost

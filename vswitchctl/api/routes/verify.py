@@ -24,7 +24,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
-from vswitchctl.cluster.api_errors import error_from_problem, error_from_response
+from vswitchctl.cluster.daemons.api_errors import error_from_problem, error_from_response
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.common import Problem

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol
 from vswitchctl.api_client.client import Client
 from vswitchctl.api_client.remote import Remote
 from vswitchctl.api_client.transport import API_PREFIX, REPLY_TIMEOUT
-from vswitchctl.cluster.peers import NDJSON_TYPE, Peers
+from vswitchctl.cluster.daemons.peers import NDJSON_TYPE, Peers
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts

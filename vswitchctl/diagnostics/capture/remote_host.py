@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 import httpx
 
-from vswitchctl.cluster.api_errors import error_from_response
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import error_from_response
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.capture.stream import MAX_BUFFER_BYTES, CaptureStream
 from vswitchctl.drivers.tcpdump.pcap import PcapSplitter
 from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError

@@ -6,7 +6,7 @@ import threading
 from functools import partial
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.capture.remote_host import RemoteCapture
 from vswitchctl.diagnostics.capture.session import CaptureSession
 from vswitchctl.diagnostics.capture.stream import CaptureStream

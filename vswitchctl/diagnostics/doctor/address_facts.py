@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from vswitchctl.cluster.ports import find_listening_servers, is_absent
+from vswitchctl.cluster.daemons.ports import find_listening_servers, is_absent
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.model.state.host_facts import DatabaseFacts

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.cluster.backup_record import TIMER
+from vswitchctl.cluster.backups.record import TIMER
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health

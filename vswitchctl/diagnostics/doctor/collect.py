@@ -9,8 +9,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from vswitchctl.cluster.backup_record import backup_fact
-from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.backups.record import backup_fact
+from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.diagnostics.doctor.address_facts import with_address_facts
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.diagnostics.doctor.stopped_loop import DATABASE_TIMEOUT, StoppedLoop

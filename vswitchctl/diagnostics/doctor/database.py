@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.cluster.faults import faults, find_local_faults
+from vswitchctl.cluster.database.faults import faults, find_local_faults
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts

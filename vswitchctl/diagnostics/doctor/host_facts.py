@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Literal
 
 import vswitchctl
-from vswitchctl.cluster.ports import is_absent
+from vswitchctl.cluster.daemons.ports import is_absent
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import ClassVar
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.health.check import Check
 from vswitchctl.diagnostics.health.fault_detectors import FaultDetector

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.inventory.views import (
     TOPOLOGY_WIDE_STATUSES,
     WORST_FIRST,

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable
 
 import vswitchctl
-from vswitchctl.cluster.liveness import is_daemon_running, is_host_silent
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.liveness import is_daemon_running, is_host_silent
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService

@@ -12,7 +12,7 @@ from dataclasses import replace
 from threading import Lock
 from typing import TypeVar
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints

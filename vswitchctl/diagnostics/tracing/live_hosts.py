@@ -11,7 +11,7 @@ from typing import Final
 import httpx
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import error_from_problem, error_from_response
+from vswitchctl.cluster.daemons.api_errors import error_from_problem, error_from_response
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.document.placement import is_switch, placement

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
-from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS, Peers
-from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS, Peers
+from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.nat import FORWARD_RULE
 from vswitchctl.model.entity_id import Section

@@ -9,7 +9,7 @@ from functools import partial
 from ipaddress import ip_address, ip_interface
 from itertools import groupby
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
 from vswitchctl.diagnostics.flows.service import FlowService

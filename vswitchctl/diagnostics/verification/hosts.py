@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
-from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS
+from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.path import Command

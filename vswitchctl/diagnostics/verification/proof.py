@@ -12,7 +12,7 @@ from itertools import product
 from operator import itemgetter
 from typing import NamedTuple
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.placement import is_here, is_switch, placement

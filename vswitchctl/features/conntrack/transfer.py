@@ -9,8 +9,8 @@ from uuid import uuid4
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import error_from_response
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import error_from_response
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, lock_directory, signal_keeper
 from vswitchctl.errors import ApplyError, Unreachable
 from vswitchctl.features.dns_rules.views import journal_of

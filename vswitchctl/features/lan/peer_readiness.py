@@ -7,8 +7,8 @@ from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import Final
 
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest

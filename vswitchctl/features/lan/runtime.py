@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from vswitchctl.cluster.liveness import is_daemon_working
+from vswitchctl.cluster.daemons.liveness import is_daemon_working
 from vswitchctl.features.lan.elector import Elector
 from vswitchctl.features.lan.gateway_announcements import ActiveGateways
 from vswitchctl.features.lan.mac_announcements import MovedLanEntries

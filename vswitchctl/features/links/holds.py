@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.links import link_key

@@ -19,7 +19,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from openflow_apps.lan.vlan_probe import token_of
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.conntrack.select import (
     REFRESH_INTERVAL,
     apply_change,

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from vswitchctl.cluster.known_members import KnownMembers
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.own_member import REPLY_TIMEOUT
-from vswitchctl.cluster.status_text import RaftStatus
+from vswitchctl.cluster.database.known_members import KnownMembers
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
+from vswitchctl.cluster.database.status_text import RaftStatus
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.model.views.maintenance import Dependency
 from vswitchctl.pki.directory import Directory

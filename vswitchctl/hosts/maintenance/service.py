@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.lan.handover import is_back_in_service, remaining_gateways, wait_for_handover

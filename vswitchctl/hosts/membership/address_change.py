@@ -13,10 +13,10 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
-from vswitchctl.cluster.known_members import Hints
-from vswitchctl.cluster.members import QUORUM_TIMEOUT, Cluster
-from vswitchctl.cluster.raft_addresses import read_addresses, replace_addresses
-from vswitchctl.cluster.records import ClusterRecord, Contact, Location
+from vswitchctl.cluster.database.known_members import Hints
+from vswitchctl.cluster.database.members import QUORUM_TIMEOUT, Cluster
+from vswitchctl.cluster.database.raft_addresses import read_addresses, replace_addresses
+from vswitchctl.cluster.database.records import ClusterRecord, Contact, Location
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer

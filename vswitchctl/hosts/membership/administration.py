@@ -5,9 +5,9 @@ from __future__ import annotations
 import secrets
 from typing import Literal
 
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.ports import is_absent
-from vswitchctl.cluster.records import Invitation, Roster
+from vswitchctl.cluster.daemons.ports import is_absent
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.records import Invitation, Roster
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.hosts.membership import decisions

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from vswitchctl.cluster.known_members import Hints
-from vswitchctl.cluster.records import ClusterRecord, Contact, Location, Roster
+from vswitchctl.cluster.database.known_members import Hints
+from vswitchctl.cluster.database.records import ClusterRecord, Contact, Location, Roster
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.hosts.membership import decisions
 from vswitchctl.hosts.membership.client import request_grant

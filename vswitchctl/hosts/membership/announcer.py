@@ -6,8 +6,8 @@ import logging
 from collections.abc import Mapping
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers, Replies
-from vswitchctl.cluster.records import Roster
+from vswitchctl.cluster.daemons.peers import Peers, Replies
+from vswitchctl.cluster.database.records import Roster
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.membership import Announcement
 from vswitchctl.pki.directory import Directory

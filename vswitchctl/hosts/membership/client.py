@@ -8,8 +8,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.members import CONNECT_TIMEOUT
-from vswitchctl.cluster.records import Contact
+from vswitchctl.cluster.database.members import CONNECT_TIMEOUT
+from vswitchctl.cluster.database.records import Contact
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.hosts.membership.clocks import NO_CHECK_TIME, check_clock
 from vswitchctl.hosts.membership.join_token import JoinToken

@@ -10,10 +10,10 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.members import CONNECT_TIMEOUT
-from vswitchctl.cluster.peers import Peers
-from vswitchctl.cluster.ports import find_closed_ports, member_sockets
-from vswitchctl.cluster.records import Roster
+from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.cluster.daemons.ports import find_closed_ports, member_sockets
+from vswitchctl.cluster.database.members import CONNECT_TIMEOUT
+from vswitchctl.cluster.database.records import Roster
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.hosts.membership.announcer import peer_addresses
 from vswitchctl.model.state.hosts import PeerRequest

@@ -9,9 +9,9 @@ import logging
 import time
 from typing import Final
 
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.ports import is_listening
-from vswitchctl.cluster.records import Roster
+from vswitchctl.cluster.daemons.ports import is_listening
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.records import Roster
 from vswitchctl.hosts.membership import decisions
 from vswitchctl.hosts.membership.credentials import Credentials
 from vswitchctl.hosts.membership.store import DATABASE_TIMEOUT, RosterStore

@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.cluster.known_members import KnownMembers
-from vswitchctl.cluster.records import CA_KINDS, CaKind, ClusterRecord
+from vswitchctl.cluster.database.known_members import KnownMembers
+from vswitchctl.cluster.database.records import CA_KINDS, CaKind, ClusterRecord
 from vswitchctl.errors import Unreachable
 from vswitchctl.hosts.membership.clocks import check_dates
 from vswitchctl.hosts.membership.messages import Grant

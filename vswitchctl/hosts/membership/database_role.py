@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from ipaddress import ip_address
 
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.records import ClusterRecord, Location
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.records import ClusterRecord, Location
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from itertools import islice
 from typing import Final
 
-from vswitchctl.cluster.records import CaKind, HostRecord, Location, Roster, Trust
+from vswitchctl.cluster.database.records import CaKind, HostRecord, Location, Roster, Trust
 from vswitchctl.errors import Conflict
 
 MEMBER_COUNTS: Final = (3, 5)

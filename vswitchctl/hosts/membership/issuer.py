@@ -6,7 +6,7 @@ import hmac
 import time
 from datetime import UTC, datetime
 
-from vswitchctl.cluster.records import HostRecord, Location, Roster
+from vswitchctl.cluster.database.records import HostRecord, Location, Roster
 from vswitchctl.errors import Conflict, Forbidden, UserError
 from vswitchctl.hosts.membership import decisions
 from vswitchctl.hosts.membership.credentials import Credentials

@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from pydantic import Field
 
-from vswitchctl.cluster.records import CaKind, ClusterRecord, Contact, Location, Record
+from vswitchctl.cluster.database.records import CaKind, ClusterRecord, Contact, Location, Record
 from vswitchctl.model.document.value_types import Name
 from vswitchctl.runtime.time_scale import scaled
 

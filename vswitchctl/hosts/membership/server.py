@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.records import Roster
+from vswitchctl.cluster.database.records import Roster
 from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.hosts.membership.clocks import NO_CHECK_TIME
 from vswitchctl.hosts.membership.credentials import Credentials

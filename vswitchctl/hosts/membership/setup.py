@@ -12,9 +12,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 
 from vswitchctl import config_file
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.ports import is_absent
-from vswitchctl.cluster.records import ClusterRecord, Contact, HostRecord, Roster, Trust
+from vswitchctl.cluster.daemons.ports import is_absent
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.records import ClusterRecord, Contact, HostRecord, Roster, Trust
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.hosts.membership.client import request_join

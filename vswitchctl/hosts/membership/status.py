@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, Literal
 
-from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.ports import describe_ports, is_absent
-from vswitchctl.cluster.records import Location, Roster
+from vswitchctl.cluster.daemons.ports import describe_ports, is_absent
+from vswitchctl.cluster.database.members import Cluster
+from vswitchctl.cluster.database.records import Location, Roster
 from vswitchctl.drivers.host_firewall import describe_opening_ports
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.embedded import Embedded

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-from vswitchctl.cluster.records import ClusterRecord, HostRecord, Invitation, Record, Roster
+from vswitchctl.cluster.database.records import ClusterRecord, HostRecord, Invitation, Record, Roster
 from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer

@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from vswitchctl.cluster.records import ClusterRecord
+from vswitchctl.cluster.database.records import ClusterRecord
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.hosts.membership.agent import Agent
 from vswitchctl.hosts.membership.announcer import Announcer

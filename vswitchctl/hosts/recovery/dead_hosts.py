@@ -13,8 +13,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from vswitchctl.cluster.peers import CONNECT_TIMEOUT, Peers
-from vswitchctl.cluster.status_text import parse_status
+from vswitchctl.cluster.daemons.peers import CONNECT_TIMEOUT, Peers
+from vswitchctl.cluster.database.status_text import parse_status
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Forbidden, VswitchctlError

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import Final
 
-from vswitchctl.cluster.liveness import is_host_alive
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.liveness import is_host_alive
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, list_layouts
 from vswitchctl.drivers.port_probe import probe_port

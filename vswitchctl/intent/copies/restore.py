@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.cluster.backup import DatabaseMaintenance
+from vswitchctl.cluster.backups.backup import DatabaseMaintenance
 from vswitchctl.drivers.processes.database_copy import (
     DATABASE,
     Rows,

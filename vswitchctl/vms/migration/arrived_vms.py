@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from openflow_apps.switching.learning import announcement
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.learning import learn_limit
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.doctor.host_facts import device_mtus
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT

@@ -10,8 +10,8 @@ from urllib.parse import quote, unquote
 
 import httpx
 
-from vswitchctl.cluster.api_errors import error_from_response
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.api_errors import error_from_response
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest

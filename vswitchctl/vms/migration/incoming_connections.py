@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Set
 from dataclasses import dataclass, field
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.conntrack.select import (
     REFRESH_INTERVAL,
     count_unrenewed,

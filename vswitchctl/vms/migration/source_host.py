@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.errors import Conflict, RetryableError, Unreachable, UserError
 from vswitchctl.intent.full_replica import Database

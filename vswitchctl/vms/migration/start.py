@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Generator, Mapping
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.full_replica import Database

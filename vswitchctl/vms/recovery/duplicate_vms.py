@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.compiler.used_uplinks import unattached_devices
 from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.intent.database import IntentDatabase

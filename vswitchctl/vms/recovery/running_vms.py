@@ -6,7 +6,7 @@ import logging
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.placement import placement

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.hosts.recovery.dead_hosts import DeadHosts
 from vswitchctl.hosts.recovery.saved_intent import SavedIntent
 from vswitchctl.hosts.recovery.signs_of_life import Witness

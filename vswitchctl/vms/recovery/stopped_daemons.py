@@ -11,7 +11,7 @@ from collections.abc import Collection
 from concurrent.futures import Future
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt.remote_domains import find_departed_domains
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.identifiers import split_socket_address

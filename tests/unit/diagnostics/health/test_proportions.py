@@ -10,7 +10,7 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served
 from tests.support.paths import TOPOLOGIES
 from tests.support.simulation.compiled import allocated
-from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.diagnostics.doctor.site_status import site_status, weigh_status
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.status_subject import Subject

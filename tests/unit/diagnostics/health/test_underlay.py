@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.errors import Unreachable

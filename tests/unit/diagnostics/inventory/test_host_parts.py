@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest, Report, StoredHost

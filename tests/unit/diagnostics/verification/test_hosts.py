@@ -8,7 +8,7 @@ from threading import Barrier
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches

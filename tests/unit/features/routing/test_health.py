@@ -5,7 +5,7 @@ import pytest
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.health.part_counts import count_hidden_parts

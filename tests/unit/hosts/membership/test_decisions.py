@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from vswitchctl.cluster.records import (
+from vswitchctl.cluster.database.records import (
     CA_KINDS,
     ClusterRecord,
     Contact,

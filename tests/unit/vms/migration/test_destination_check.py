@@ -6,7 +6,7 @@ from concurrent.futures import Future
 from io import BytesIO
 from types import SimpleNamespace
 
-from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.features.lan.health_vlans import judge_vlans, select_paths
 from vswitchctl.model.state.intent import Stored

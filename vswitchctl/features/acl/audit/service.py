@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.tracing.entry import find_endpoint
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Conflict, Forbidden, RetryableError, Unreachable, VswitchctlError

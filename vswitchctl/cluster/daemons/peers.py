@@ -21,8 +21,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import httpx
 
-from vswitchctl.cluster.api_errors import MAX_REPLY_BYTES, Reply, error_from_response, find_cause
-from vswitchctl.cluster.known_members import KnownMembers
+from vswitchctl.cluster.daemons.api_errors import MAX_REPLY_BYTES, Reply, error_from_response, find_cause
+from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.state.hosts import TENANT_HEADER, PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import ORIGIN_HEADER

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from vswitchctl.cluster.members import CONNECT_TIMEOUT
-from vswitchctl.cluster.records import Location
+from vswitchctl.cluster.database.members import CONNECT_TIMEOUT
+from vswitchctl.cluster.database.records import Location
 from vswitchctl.drivers.port_probe import Socket, probe_port
 from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.runtime.time_scale import scaled

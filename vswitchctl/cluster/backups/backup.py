@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
-from vswitchctl.cluster.quorum import has_lost_quorum
+from vswitchctl.cluster.database.quorum import has_lost_quorum
 from vswitchctl.drivers.processes.database_copy import (
     DATABASE,
     Rows,

@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.cluster.election_timer import adjust_election_timer
-from vswitchctl.cluster.faults import faults
-from vswitchctl.cluster.server_update import restart_if_updated
-from vswitchctl.cluster.status_text import RaftStatus, parse_status
+from vswitchctl.cluster.database.election_timer import adjust_election_timer
+from vswitchctl.cluster.database.faults import faults
+from vswitchctl.cluster.database.server_update import restart_if_updated
+from vswitchctl.cluster.database.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.drivers.port_probe import probe_port

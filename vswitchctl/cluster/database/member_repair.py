@@ -6,7 +6,7 @@ import logging
 import shutil
 from typing import Final
 
-from vswitchctl.cluster.own_member import REPLY_TIMEOUT
+from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer

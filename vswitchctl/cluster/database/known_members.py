@@ -12,8 +12,8 @@ from typing import Final
 
 from pydantic import IPvAnyAddress, TypeAdapter, ValidationError
 
-from vswitchctl.cluster.ports import find_closed_ports, member_sockets
-from vswitchctl.cluster.records import ClusterRecord
+from vswitchctl.cluster.daemons.ports import find_closed_ports, member_sockets
+from vswitchctl.cluster.database.records import ClusterRecord
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.pki.private_file import write_private
 

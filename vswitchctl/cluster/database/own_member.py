@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from vswitchctl.cluster.faults import find_local_faults
-from vswitchctl.cluster.members import Cluster
+from vswitchctl.cluster.database.faults import find_local_faults
+from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.model.views.database import FAILED, ClusterView
 from vswitchctl.runtime.time_scale import scaled

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vswitchctl.cluster.status_text import parse_status
+from vswitchctl.cluster.database.status_text import parse_status
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
 from vswitchctl.errors import InternalError
 from vswitchctl.runtime.time_scale import scaled

@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from vswitchctl.cluster.backup import DatabaseMaintenance
-from vswitchctl.cluster.backup_record import record_failure, record_success
+from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+from vswitchctl.cluster.backups.record import record_failure, record_success
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.embedded import Embedded

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import NotFound, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.runtime.time_scale import scaled

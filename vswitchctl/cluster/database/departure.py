@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from vswitchctl.cluster.members import LEAVE_SECONDS, Cluster
-from vswitchctl.cluster.ports import is_listening
+from vswitchctl.cluster.daemons.ports import is_listening
+from vswitchctl.cluster.database.members import LEAVE_SECONDS, Cluster
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.member_file import read_member_addresses

@@ -1,0 +1,1 @@
+"""Back up the database, by hand and daily."""

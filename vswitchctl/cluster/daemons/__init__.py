@@ -1,0 +1,1 @@
+"""Send requests to the daemons of other hosts, and find out whether they are alive."""

@@ -1,0 +1,1 @@
+"""Manage the Raft cluster of the database servers."""
