@@ -38,7 +38,7 @@ from vswitchctl.drivers.conntrack.select import (
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
 
 COUNTS = [10, 1_000, 10_000]

@@ -22,7 +22,7 @@ from usage import cpu_seconds, processes_beside
 from tests.support.migration.guests import GuestLab
 from tests.support.vms.console import Console
 from vswitchctl.drivers.libvirt import events
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.lab.libvirt import SOCKET
 
 HERE = Path(__file__).parent

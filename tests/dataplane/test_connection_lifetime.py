@@ -16,7 +16,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb import zone_timeouts
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.nat import standby_connections as nat_standby
 from vswitchctl.model.state.conntrack import Connection, Ends
 from vswitchctl.model.state.holders import Holder, InstalledHolders

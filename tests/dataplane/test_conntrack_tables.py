@@ -18,7 +18,7 @@ from vswitchctl.drivers.conntrack.select import (
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, Connection, Ends
 

@@ -10,7 +10,7 @@ from tests.support.database.clients import Client, Open, connect
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.migration_records import record
 from tests.support.waiting import until
-from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
+from vswitchctl.drivers.database_guard.access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reports.reporter import Reporter
 from vswitchctl.intent.topologies.tables import FAILED_TUNNEL, HOST_REPORT_TABLES

@@ -15,10 +15,10 @@ from tests.support.commands import run
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import Client
 from tests.support.waiting import until
+from vswitchctl.drivers.database_guard.access import HOST_MAY_WRITE, tls_arguments
+from vswitchctl.drivers.database_guard.report_rules import QUOTAS
 from vswitchctl.drivers.ovsidl import Identity
-from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, tls_arguments
 from vswitchctl.drivers.processes.intent_server import IntentServer
-from vswitchctl.drivers.processes.report_rules import QUOTAS
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.load import load_text
 

@@ -13,7 +13,7 @@ from tests.support.traffic.silent_ends import Stream, opened
 from vswitchctl.drivers.conntrack.select import find_missing_connections, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 
 pytestmark = pytest.mark.default
 

@@ -28,7 +28,7 @@ from tests.support.waiting import until
 from vswitchctl.daemon.launch import stop_daemon
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.conntrack.table_sharing import LimitsOnDemand
 from vswitchctl.features.conntrack.zone_limits import UPDATE_INTERVAL
 from vswitchctl.model.state.conntrack import Connection, Ends

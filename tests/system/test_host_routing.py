@@ -39,7 +39,7 @@ from tests.support.scenarios.used_host import (
 )
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
-from vswitchctl.drivers.forwarding.routes import MAX_ROUTES, RoutingEvents, list_routes
+from vswitchctl.drivers.through_host.routes import MAX_ROUTES, RoutingEvents, list_routes
 from vswitchctl.features.host_firewall.health import find_saved_tables
 
 TRANSIT = "198.19.0.0/30"

@@ -13,7 +13,7 @@ from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios import mirrors
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 
 
 @pytest.mark.parametrize(

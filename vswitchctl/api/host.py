@@ -34,7 +34,7 @@ from vswitchctl.diagnostics.tracing.live_drops import LiveService
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.diagnostics.verification.proof import VerifyService
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.audit.service import AuditService
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.acl.views import AclCounterService

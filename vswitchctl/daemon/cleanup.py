@@ -7,12 +7,12 @@ from contextlib import ExitStack, closing
 
 from vswitchctl.daemon.single_instance import single_instance
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
-from vswitchctl.drivers.forwarding.cleanup import stop_forwarding
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.netlink.wireguard.device import delete_device
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
+from vswitchctl.drivers.through_host.cleanup import stop_forwarding
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.libvirt_networks.device_mtus import restore_original_mtus
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles

@@ -18,8 +18,8 @@ from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.netlink.bridge_guard import create_guard_table
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.tunnel_routes import TunnelRoutes
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.host_guard import SiteAddresses

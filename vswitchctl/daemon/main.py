@@ -21,7 +21,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.feature import load_hooks
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.http_server.tls import TlsFiles, peer_address

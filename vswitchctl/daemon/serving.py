@@ -30,7 +30,7 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.hosts.membership.runtime import start_membership

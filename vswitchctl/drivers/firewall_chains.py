@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.drivers.forwarding.table import NAME, list_ruleset
+from vswitchctl.drivers.through_host.table import NAME, list_ruleset
 from vswitchctl.errors import ApplyError
 
 VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}

@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Protocol
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt import LibvirtDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.feature import Hooks, load_hooks
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.views.events import NewEvent

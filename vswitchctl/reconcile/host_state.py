@@ -16,7 +16,7 @@ from vswitchctl.compiler.vm_nic_facts import VmFactsReader, find_running_taps, f
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
-from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
+from vswitchctl.drivers.tunnel_routes import TunnelRoutes
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.domains import VmFacts

@@ -14,7 +14,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet, packet_socket
 from tests.support.traffic.pings import pings, until_addressed, until_pinged
 from tests.support.waiting import until
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 
 TOPOLOGY = """
 name: watched

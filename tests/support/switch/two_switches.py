@@ -15,7 +15,7 @@ from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.intent.topologies.allocation import allocate_tags
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.intent import Stored

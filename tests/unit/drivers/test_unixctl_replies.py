@@ -7,7 +7,7 @@ from itertools import permutations
 
 import pytest
 
-from vswitchctl.drivers.processes.unixctl import _parse_lines
+from vswitchctl.drivers.unixctl import _parse_lines
 from vswitchctl.errors import UserError
 
 ORDERS = list(permutations(("id", "result", "error")))

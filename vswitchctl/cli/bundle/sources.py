@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
 from vswitchctl.diagnostics.telemetry.journal import MAX_EVENTS
 from vswitchctl.diagnostics.telemetry.journal_file import JournalFile
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Forbidden, Unreachable, VswitchctlError
 from vswitchctl.hosts.recovery.saved_intent import FILE_NAME
 from vswitchctl.intent.copies.saved_rows import RowFile

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, list_instances
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.host_facts import HostFacts

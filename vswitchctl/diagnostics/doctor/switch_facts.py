@@ -9,7 +9,7 @@ from typing import Any
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.ovsdb.select import Row, as_list, select
 from vswitchctl.drivers.processes.program_files import ProgramRecord
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.host_facts import BridgeFact, MirrorFact, SwitchFacts
 from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner

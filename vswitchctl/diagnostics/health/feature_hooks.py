@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.health.check import Check
 from vswitchctl.diagnostics.health.fault_detectors import FaultDetector
 from vswitchctl.diagnostics.inventory.mac_table import MacTableService
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.feature import Hooks
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.intent import Intent, Stored

@@ -9,7 +9,7 @@ from typing import Final
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.health import (

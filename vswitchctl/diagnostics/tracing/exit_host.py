@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_interface
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
-from vswitchctl.drivers.forwarding.exit_routes import find_exit_ways, find_inbound_obstacle, find_obstacle
+from vswitchctl.drivers.through_host.exit_routes import find_exit_ways, find_inbound_obstacle, find_obstacle
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.state.intent import Stored

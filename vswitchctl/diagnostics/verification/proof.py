@@ -65,7 +65,7 @@ from vswitchctl.diagnostics.verification.unknowns import (
     find_unknowns,
 )
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored

@@ -17,7 +17,7 @@ from vswitchctl.model.state.conntrack import ENDED, Connection
 
 if TYPE_CHECKING:
     from vswitchctl.drivers.openflow import OpenFlowDriver
-    from vswitchctl.drivers.processes.unixctl import Unixctl
+    from vswitchctl.drivers.unixctl import Unixctl
 
 
 class Conntrack:

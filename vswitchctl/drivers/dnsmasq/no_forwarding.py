@@ -20,11 +20,11 @@ from pyroute2.netlink.rtnl.fibmsg import FR_ACT_BLACKHOLE
 
 from vswitchctl.drivers.dnsmasq.instance import DEVICE
 from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
-from vswitchctl.drivers.forwarding.routes import RTMSG, dump_request
-from vswitchctl.drivers.forwarding.routing_rules import FRA_IIFNAME, FRA_PRIORITY, FRA_PROTOCOL, FRA_TABLE
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 from vswitchctl.drivers.netlink.parse import attributes
+from vswitchctl.drivers.through_host.routes import RTMSG, dump_request
+from vswitchctl.drivers.through_host.routing_rules import FRA_IIFNAME, FRA_PRIORITY, FRA_PROTOCOL, FRA_TABLE
 
 RULE_PRIORITY: Final = 1
 """The priority of the blackhole routing rule. Only the kernel's `local` rule comes before it."""

@@ -5,7 +5,7 @@ attribute IFA_PROTO marks the address as added by vswitchctl.
 
 The userspace datapath of Open vSwitch looks for the VTEP address on the bridge's Linux interface. With that
 datapath, the address is therefore added to the bridge's interface too. The interface carries no traffic: it
-stays down and has no routes in any table (see `drivers/processes/tunnel_routes.py`).
+stays down and has no routes in any table (see `drivers/tunnel_routes.py`).
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
+from vswitchctl.drivers.database_guard.access import tls_arguments
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
-from vswitchctl.drivers.processes.database_access import tls_arguments
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.filter_process import FilterProcess, listen_at

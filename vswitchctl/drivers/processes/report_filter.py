@@ -25,8 +25,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from vswitchctl.drivers.processes.database_copy import DATABASE
-from vswitchctl.drivers.processes.report_rules import (
+from vswitchctl.drivers.database_guard.report_rules import (
     PERMISSION_ERROR,
     Refused,
     Row,
@@ -34,6 +33,7 @@ from vswitchctl.drivers.processes.report_rules import (
     confine,
     is_read_only,
 )
+from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.syscalls import pidfd_open
 from vswitchctl.runtime import logs
 from vswitchctl.runtime.time_scale import scaled

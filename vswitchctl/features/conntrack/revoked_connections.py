@@ -18,7 +18,7 @@ from operator import attrgetter
 
 from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.conntrack.outdated_translations import changed_translations
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.acl import Rule

@@ -13,7 +13,7 @@ from vswitchctl.cluster.daemons.api_errors import error_from_response
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.hosts import PeerRequest

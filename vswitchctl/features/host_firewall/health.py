@@ -16,7 +16,6 @@ from vswitchctl.diagnostics.health.check import (
 )
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.drivers.bridge_probe import find_dropped_versions
-from vswitchctl.drivers.forwarding.table import NAME
 from vswitchctl.drivers.host_firewall import (
     PROFILE,
     RELOAD,
@@ -25,6 +24,7 @@ from vswitchctl.drivers.host_firewall import (
     has_wide_policy,
     running_firewalls,
 )
+from vswitchctl.drivers.through_host.table import NAME
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner, VethEnd
 from vswitchctl.model.topology import LinuxBridge

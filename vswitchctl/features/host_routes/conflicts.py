@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface
 from typing import Final, NamedTuple
 
-from vswitchctl.drivers.forwarding.routes import ListedRoute, find_way_out, list_routes
 from vswitchctl.drivers.host_ports import topology_devices
+from vswitchctl.drivers.through_host.routes import ListedRoute, find_way_out, list_routes
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import HOME, is_here, placement
 from vswitchctl.model.entity_id import Section, interface_id

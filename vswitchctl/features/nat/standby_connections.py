@@ -27,7 +27,7 @@ from vswitchctl.drivers.conntrack.select import (
     select_transferable,
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections

@@ -12,16 +12,16 @@ from typing import Final
 from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
-from vswitchctl.drivers.forwarding.exit_routes import (
+from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
+from vswitchctl.drivers.netlink.message import mac_bytes
+from vswitchctl.drivers.through_host.exit_routes import (
     describe_closed_forwards,
     describe_misrouting,
     list_sources,
 )
-from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender
-from vswitchctl.drivers.forwarding.routing_rules import PRIORITY
-from vswitchctl.drivers.forwarding.table import read_counters, table_exists
-from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
-from vswitchctl.drivers.netlink.message import mac_bytes
+from vswitchctl.drivers.through_host.routes import Address, RouteLookup, Sender
+from vswitchctl.drivers.through_host.routing_rules import PRIORITY
+from vswitchctl.drivers.through_host.table import read_counters, table_exists
 from vswitchctl.features.through_host.rules import inbound_counters, probe_counter
 from vswitchctl.frames import Station, tcp_segment
 from vswitchctl.model.entity_id import Section

@@ -7,13 +7,13 @@ from ipaddress import IPv4Address, IPv4Interface, IPv6Interface, ip_interface
 
 from vswitchctl.changes.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.distribution import NFTABLES, install_remedy
-from vswitchctl.drivers.forwarding.exit_routes import (
+from vswitchctl.drivers.through_host.exit_routes import (
     describe_closed_forwards,
     find_default_way,
     find_exit_ways,
 )
-from vswitchctl.drivers.forwarding.routes import RouteLookup, WayOut
-from vswitchctl.drivers.forwarding.table import has_nft
+from vswitchctl.drivers.through_host.routes import RouteLookup, WayOut
+from vswitchctl.drivers.through_host.table import has_nft
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.placement import tunnel_ends
 from vswitchctl.model.entity_id import Section

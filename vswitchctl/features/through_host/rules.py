@@ -9,12 +9,12 @@ from functools import reduce
 from ipaddress import collapse_addresses, ip_network
 from typing import Final
 
-from vswitchctl.drivers.forwarding.connections import Direction
-from vswitchctl.drivers.forwarding.exit_routes import ExitWays
-from vswitchctl.drivers.forwarding.listeners import Listener
-from vswitchctl.drivers.forwarding.routes import Address, WayOut
-from vswitchctl.drivers.forwarding.witness import WITNESSES
 from vswitchctl.drivers.netlink.message import EXIT
+from vswitchctl.drivers.through_host.connections import Direction
+from vswitchctl.drivers.through_host.exit_routes import ExitWays
+from vswitchctl.drivers.through_host.listeners import Listener
+from vswitchctl.drivers.through_host.routes import Address, WayOut
+from vswitchctl.drivers.through_host.witness import WITNESSES
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit

@@ -10,14 +10,14 @@ from functools import partial
 from ipaddress import ip_interface, ip_network
 from typing import Final, NamedTuple
 
-from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls
-from vswitchctl.drivers.forwarding.cleanup import stop_forwarding
-from vswitchctl.drivers.forwarding.connections import delete_datagram_entries
-from vswitchctl.drivers.forwarding.exit_routes import ExitWays, find_exit_ways, find_opened_devices
-from vswitchctl.drivers.forwarding.listeners import Listener
-from vswitchctl.drivers.forwarding.routes import Address, Route, RoutingEvents
-from vswitchctl.drivers.forwarding.table import NAME, Table, has_fib
-from vswitchctl.drivers.forwarding.witness import add_witnesses
+from vswitchctl.drivers.through_host import routes, routing_rules, sysctls
+from vswitchctl.drivers.through_host.cleanup import stop_forwarding
+from vswitchctl.drivers.through_host.connections import delete_datagram_entries
+from vswitchctl.drivers.through_host.exit_routes import ExitWays, find_exit_ways, find_opened_devices
+from vswitchctl.drivers.through_host.listeners import Listener
+from vswitchctl.drivers.through_host.routes import Address, Route, RoutingEvents
+from vswitchctl.drivers.through_host.table import NAME, Table, has_fib
+from vswitchctl.drivers.through_host.witness import add_witnesses
 from vswitchctl.features.through_host.rules import Rules, join_ways
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section

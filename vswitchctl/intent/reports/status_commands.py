@@ -1,7 +1,7 @@
 """Database commands with which a host reports its applied topologies, failed tunnels and migrations.
 
 The commands insert and delete rows but never update them. ovsdb-server does not allow updates from a host
-that is not a member of the database cluster. See `drivers/processes/database_access.py`.
+that is not a member of the database cluster. See `drivers/database_guard/access.py`.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from vswitchctl.drivers.conntrack.select import (
     fading,
     find_missing_connections,
 )
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.features.dns_rules.transfer import copy_learned_addresses

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.shared_zone import two_hosts
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import NotFound
 from vswitchctl.features.conntrack import transfer
 from vswitchctl.model.state.holders import InstalledHolders

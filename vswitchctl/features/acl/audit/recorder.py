@@ -11,7 +11,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.features.acl.audit.records import Record, RecordFiles, record_cookie

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.tracing.entry import find_endpoint
-from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Conflict, Forbidden, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.recorder import Recorder
 from vswitchctl.features.acl.audit.suggestions import suggest_rules

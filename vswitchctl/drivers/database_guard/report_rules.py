@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
+from vswitchctl.drivers.database_guard.access import HOST_MAY_WRITE
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.host_quota import MAX_PUBLISHED_ADDRESSES, find_exceeded_quota
 

@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
 
-from vswitchctl.drivers.forwarding.routes import FAMILIES, PROTOCOL, RT_TABLE_LOCAL, RTA_DST, RTA_OIF, RTMSG
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import LO_INDEX, attribute, request
+from vswitchctl.drivers.through_host.routes import FAMILIES, PROTOCOL, RT_TABLE_LOCAL, RTA_DST, RTA_OIF, RTMSG
 
 
 class Witness(NamedTuple):

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
 
-from vswitchctl.drivers.forwarding.routes import FAMILIES, PROTOCOL, RTMSG, Address, Sender, dump_request
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import RT_TABLE_MAIN, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
+from vswitchctl.drivers.through_host.routes import FAMILIES, PROTOCOL, RTMSG, Address, Sender, dump_request
 
 Prefix = IPv4Network | IPv6Network
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.drivers.forwarding import routes, routing_rules, sysctls, table, witness
+from vswitchctl.drivers.through_host import routes, routing_rules, sysctls, table, witness
 
 
 def stop_forwarding() -> None:

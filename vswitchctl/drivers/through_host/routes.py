@@ -18,7 +18,6 @@ from typing import Final, NamedTuple, Self
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 
-from vswitchctl.drivers.forwarding import sysctls
 from vswitchctl.drivers.netlink.channel import EVENTS, Channel
 from vswitchctl.drivers.netlink.message import (
     HEADER,
@@ -31,6 +30,7 @@ from vswitchctl.drivers.netlink.message import (
     request,
 )
 from vswitchctl.drivers.netlink.parse import attributes, parse_address
+from vswitchctl.drivers.through_host import sysctls
 from vswitchctl.model.identifiers import strip_prefix_length
 
 Address = IPv4Address | IPv6Address

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from vswitchctl.drivers.forwarding import sysctls
-from vswitchctl.drivers.forwarding.listeners import Listener, find_listeners
-from vswitchctl.drivers.forwarding.routes import Address, RouteLookup, Sender, WayOut, list_routes
-from vswitchctl.drivers.forwarding.routing_rules import RoutingRule, matching_rules
 from vswitchctl.drivers.host_ports import topology_devices
+from vswitchctl.drivers.through_host import sysctls
+from vswitchctl.drivers.through_host.listeners import Listener, find_listeners
+from vswitchctl.drivers.through_host.routes import Address, RouteLookup, Sender, WayOut, list_routes
+from vswitchctl.drivers.through_host.routing_rules import RoutingRule, matching_rules
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, port_range
 
