@@ -5,6 +5,7 @@ Its methods return the objects of the REST API, and raise the classes of `vswitc
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from vswitchctl.api_client import client as command_line
+from vswitchctl.api_client.client import Client as ApiClient
 from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.api_client.remote import Remote
 from vswitchctl.changes.change_findings import as_warning
@@ -29,6 +30,7 @@ from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.model.views.verify import VerifyRequest, VerifyView
+from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx
@@ -79,7 +81,7 @@ class Client:
         # The command line's client adds each host that is missing from a reply, with the reason.
         self._unreachable_hosts: dict[str, str] = {}
         self._cleanup = ExitStack()
-        self._api = self._cleanup.enter_context(command_line.Client(daemon, missing=self._unreachable_hosts))
+        self._api = self._cleanup.enter_context(ApiClient(daemon, missing=self._unreachable_hosts))
 
     def __enter__(self) -> Self:
         return self
@@ -141,12 +143,12 @@ class Client:
     def verify(self, name: str, *, source: str | None = None, to: str | None = None) -> VerifyView:
         """Compare the installed flows with a topology. The result's `holds` says whether they agree."""
         *_, last = self._api.verify(_request(VerifyRequest, topology=name, source=source, to=to))
-        assert last.result is not None  # noqa: S101 - The command line's client raises without a result.
+        assert last.result is not None  # noqa: S101 - The API's client raises without a result.
         return last.result
 
     def events(self, *, topology: str | None = None, kinds: Sequence[str] = ()) -> Iterator[EventView]:
         """Yield the recent events of the daemon's host and then each new one, even after a restart."""
-        return self._api.follow({"topology": topology, "kind": kinds}, Reconnect())
+        return self._api.follow({"topology": topology, "kind": kinds}, Reconnect(_print_note))
 
     def graph(self, name: str) -> nx.MultiGraph:
         """Return the applied topology, in which each edge has a `status`, a `reason` and `faults`.
@@ -183,6 +185,10 @@ class Client:
         if self._unreachable_hosts:
             reasons = "; ".join(f"{host}: {reason}" for host, reason in self._unreachable_hosts.items())
             raise Unreachable(f"some hosts did not reply ({reasons})", "run: vswitchctl status")
+
+
+def _print_note(message: str) -> None:
+    print(f"note: {escape_line(message)}", file=sys.stderr)
 
 
 def _load(source: Source) -> Document:

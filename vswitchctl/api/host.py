@@ -44,6 +44,7 @@ from vswitchctl.features.dns_rules.views import LearnedAddressService
 from vswitchctl.features.links.holds import LinkHolds
 from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.hosts.maintenance.service import Maintenance
+from vswitchctl.hosts.recovery.health import create_saved_intent_check
 from vswitchctl.intent.full_replica import Database, read_including
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.doctor import FindingView
@@ -55,7 +56,7 @@ from vswitchctl.vms.migration.destination_check import DestinationCheck, read_up
 from vswitchctl.vms.migration.forwarding import RemoteMigrations
 from vswitchctl.vms.migration.source_host import find_source_host
 from vswitchctl.vms.migration.start import MigrationStarter
-from vswitchctl.vms.recovery.health import list_recovery_checks
+from vswitchctl.vms.recovery.health import create_vm_copy_check
 from vswitchctl.vms.recovery.service import Recovery
 
 
@@ -146,7 +147,8 @@ class Host:
             mac_table=self.mac_table,
         )
         vm_check = check_on_request(lambda _: self.vms.check(), order=1060)
-        further_checks = (*HOST_CHECKS, *checks, *list_recovery_checks(loop), vm_check)
+        recovery_checks = create_saved_intent_check(loop), create_vm_copy_check(loop)
+        further_checks = (*HOST_CHECKS, *checks, *recovery_checks, vm_check)
         self.health, self.fault_detectors = create_health_checks(sources, process_problems, further_checks)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.look_up = partial(look_up_here, loop)

@@ -9,8 +9,8 @@ from typing import Any, Final
 from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.middleware.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH, READ_ONLY_POST_SUFFIXES
 from vswitchctl.api.pagination import NDJSON
-from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.api.roles import Calls
+from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE
 from vswitchctl.model.views.tokens import Role
 
 TAGS: Final = {
@@ -116,7 +116,7 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
     for status, text in ERROR_DESCRIPTIONS.items():
         responses[_response_name(status)] = {
             "description": text,
-            "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
+            "content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
         }
     for path, method, operation in _operations(document):
         _add_error_replies(path, method, operation)
@@ -134,7 +134,7 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
 def _add_error_replies(path: str, method: str, operation: dict[str, Any]) -> None:
     # FastAPI documents the default reply as plain JSON, but errors have the media type of problem documents.
     default_content = operation["responses"]["default"]["content"]
-    default_content[MEDIA_TYPE] = default_content.pop("application/json")
+    default_content[PROBLEM_MEDIA_TYPE] = default_content.pop("application/json")
     for status in _error_statuses(path, method, operation):
         _refer_to_error_reply(operation, status)
 
@@ -159,7 +159,7 @@ def _describe_access(document: dict[str, Any], calls: Calls) -> None:
             "the caller and ignores tokens."
         ),
     }
-    problem = {"content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}}}
+    problem = {"content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}}}
     for call in calls:
         operation = document["paths"].get(call.path, {}).get(call.method.lower())
         if operation is None:

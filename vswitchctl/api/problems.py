@@ -26,12 +26,11 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE, Problem
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.tokens import Caller
 from vswitchctl.runtime.plurals import counted
 
-MEDIA_TYPE = "application/problem+json"
 URN = "urn:vswitchctl:problem:"
 
 UNKNOWN_NAME = "extra_forbidden"
@@ -61,7 +60,7 @@ _log = logging.getLogger(__name__)
 def problem_response(problem: Problem, headers: dict[str, str] | None = None) -> Response:
     """Return an HTTP response with the problem document as its body and the problem's status code."""
     return Response(
-        problem.model_dump_json(), status_code=problem.status, media_type=MEDIA_TYPE, headers=headers
+        problem.model_dump_json(), status_code=problem.status, media_type=PROBLEM_MEDIA_TYPE, headers=headers
     )
 
 

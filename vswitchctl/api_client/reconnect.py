@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import Final
 
-from vswitchctl.cli.common.output import note_line
 from vswitchctl.errors import RetryableError
 
 FIRST_BACKOFF: Final = 0.25
@@ -14,9 +14,10 @@ MAX_BACKOFF: Final = 5.0
 
 
 class Reconnect:
-    """Delays attempts to reconnect to the daemon, and prints a note when the connection fails or recovers."""
+    """Delays attempts to reconnect to the daemon, and calls `note` when the connection fails or recovers."""
 
-    def __init__(self, subject: str = "the daemon") -> None:
+    def __init__(self, note: Callable[[str], None], subject: str = "the daemon") -> None:
+        self._note = note
         self._subject = subject
         self._reached = False
         self._backoff = 0.0
@@ -24,7 +25,7 @@ class Reconnect:
     def reached(self) -> None:
         """Record that the daemon has replied, and reset the backoff."""
         if self._backoff:
-            note_line(f"{self._subject} is reachable again")
+            self._note(f"{self._subject} is reachable again")
         self._reached = True
         self._backoff = 0.0
 
@@ -33,7 +34,7 @@ class Reconnect:
         if not self._reached:
             raise error
         if not self._backoff:
-            note_line(f"{error.message}; the command will continue when {self._subject} is reachable again")
+            self._note(f"{error.message}; the command will continue when {self._subject} is reachable again")
         next_backoff = 2 * self._backoff if self._backoff else FIRST_BACKOFF
         self._backoff = min(next_backoff, MAX_BACKOFF)
         time.sleep(self._backoff)

@@ -10,7 +10,7 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import console, print_json, print_record, print_views
+from vswitchctl.cli.common.output import console, note_line, print_json, print_record, print_views
 from vswitchctl.errors import RetryableError
 
 if TYPE_CHECKING:
@@ -92,7 +92,7 @@ def _poll_rates(client: Client, by: TopBy, sort: Sort, interval: float) -> Itera
     from vswitchctl.api_client.reconnect import Reconnect
     from vswitchctl.model.views.top import TopView
 
-    reconnect = Reconnect()
+    reconnect = Reconnect(note_line)
     while True:
         try:
             views = client.list("/top", TopView, by=by, window=interval)

@@ -17,10 +17,9 @@ from typing import Any
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.http_server.limits import MAX_DISCARDED_BYTES, MIN_BODY_RATE, ApiLimits
 from vswitchctl.http_server.peer import Peer
-from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE, Problem
 
 _log = logging.getLogger(__name__)
 
@@ -197,7 +196,8 @@ def _encode_problem_reply(problem: Problem) -> bytes:
     body = problem.model_dump_json().encode()
     status = HTTPStatus(problem.status)
     head = (
-        f"HTTP/1.1 {status} {status.phrase}\r\ncontent-type: {MEDIA_TYPE}\r\ncontent-length: {len(body)}\r\n"
+        f"HTTP/1.1 {status} {status.phrase}\r\ncontent-type: {PROBLEM_MEDIA_TYPE}\r\n"
+        f"content-length: {len(body)}\r\n"
         "connection: close\r\n\r\n"
     )
     return head.encode() + body

@@ -1,1 +1,1 @@
-"""Code that all commands share: the API client, the global options and the output functions."""
+"""Code that all commands share: the global options, common arguments and the output functions."""

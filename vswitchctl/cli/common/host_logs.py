@@ -114,7 +114,7 @@ class HostLogs(Generic[Entry]):
     def _follow_host(self, stream: Callable[[Client, Reconnect], Iterable[Entry]], host: str) -> None:
         # The stream repeats the stored entries, which `follow` has already yielded.
         printed = {_identity(entry) for entry in self._stored.pop(host, ())}
-        reconnect = Reconnect(f"host {host}") if self.label(host) else Reconnect()
+        reconnect = Reconnect(note_line, f"host {host}") if self.label(host) else Reconnect(note_line)
         reconnect.reached()
         try:
             with Client(self._daemon, host) as client:

@@ -103,6 +103,9 @@ class Status(StrEnum):
     STALE = "stale"
 
 
+PROBLEM_MEDIA_TYPE = "application/problem+json"
+
+
 class Problem(View):
     """An error reply in the format of RFC 9457 (problem details)."""
 

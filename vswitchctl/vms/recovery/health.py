@@ -1,4 +1,4 @@
-"""Report a host that uses its saved topologies, and VMs that are unplugged because they run elsewhere."""
+"""Report the VMs that are unplugged because they run on another host too."""
 
 from __future__ import annotations
 
@@ -6,29 +6,11 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
-from vswitchctl.hosts.recovery.saved_intent import SAVED_STATE, describe_restored
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.vms.recovery.running_vms import find_running_vms
-
-
-def _observe_saved_intent(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
-    host = snapshot.host
-    state = loop.snapshot().fact(SAVED_STATE)
-    fault = partial(Fault, kind="host", name="", severity=Health.DEGRADED, cause=f"saved-intent:{host}")
-    if state.restored_from is not None:
-        yield fault(
-            reason=describe_restored(host, state.restored_from),
-            remedy="Start a majority of the database members, or repair the connection to them. The host "
-            "then catches up automatically.",
-        )
-    elif state.error:
-        yield fault(
-            reason=f"host {host} cannot boot without the intent database: {state.error}",
-            remedy=f"Check the disk of host {host}.",
-        )
 
 
 def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
@@ -55,8 +37,5 @@ def _observe_copies(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Faul
             )
 
 
-def list_recovery_checks(loop: LoopHandle) -> tuple[Check, ...]:
-    return (
-        Check(partial(_observe_saved_intent, loop), ("host",)),
-        Check(partial(_observe_copies, loop), ("vm-interface",)),
-    )
+def create_vm_copy_check(loop: LoopHandle) -> Check:
+    return Check(partial(_observe_copies, loop), ("vm-interface",))
