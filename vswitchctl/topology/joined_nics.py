@@ -50,8 +50,8 @@ Tenants can read this message, so it does not reveal which tenant uses the addre
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-`intent/topologies/allocation.py` gives low zone numbers to the interfaces in the topology file, and high numbers to NICs
-that are configured only in libvirt.
+`intent/topologies/allocation.py` gives low zone numbers to the interfaces in the topology file, and high
+numbers to NICs that are configured only in libvirt.
 """
 
 _PLAIN_GROUP: Final = PortGroup()

@@ -21,8 +21,8 @@ from vswitchctl.topology.queries.joining_vms import JoiningBridges
 def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
     """Return the libvirt networks of all topologies that have a bridge on the host.
 
-    If two networks have the same libvirt name, the first wins. `intent/topologies/allocation.py` normally prevents such
-    duplicates.
+    If two networks have the same libvirt name, the first wins. `intent/topologies/allocation.py` normally
+    prevents such duplicates.
     """
     networks = dict[Owner, ManagedLibvirtNetwork]()
     used_names = set[str]()

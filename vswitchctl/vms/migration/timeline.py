@@ -51,8 +51,8 @@ def is_migrating_to(guest: Guest, host: str) -> bool:
 def find_last_handover(guest: Guest) -> Move | None:
     """Return the VM's latest migration to its current host, or None.
 
-    The cluster's copy of a record (a seal, see `intent/joined_nics/seals.py`) has the same number as the original. The
-    record of the source host is then preferred.
+    The cluster's copy of a record (a seal, see `intent/joined_nics/seals.py`) has the same number as the
+    original. The record of the source host is then preferred.
     """
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
     return max(valid, key=lambda move: (move.number, move.host), default=None)

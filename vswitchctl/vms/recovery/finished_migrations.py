@@ -1,6 +1,7 @@
 """Seal the migrations that can no longer fail.
 
-A seal is the cluster's own record of a host's handover of a VM. `intent/joined_nics/seals.py` explains its purpose.
+A seal is the cluster's own record of a host's handover of a VM. `intent/joined_nics/seals.py` explains its
+purpose.
 """
 
 from __future__ import annotations
