@@ -171,3 +171,13 @@ def test_each_key_whose_default_is_everything_has_been_considered() -> None:
         "to",
         "range",
     }
+
+
+def test_an_empty_host_address_warns_that_the_forward_opens_more() -> None:
+    forward = {"port": 2222, "to": "web/vm1:22", "host_address": None}
+    document = load(
+        networks={"web": {"subnets": "10.1.0.0/24", "gateway": "10.1.0.1", "libvirt": True}},
+        routers={"edge": {"networks": ["web"], "through_host": True, "forwards": [forward]}},
+        nodes={"br0": {"kind": "bridge"}},
+    )
+    assert warned(document) == ["routers.edge.forwards[0].host_address"]

@@ -60,6 +60,8 @@ def _document_issues(data: Any) -> Iterator[Issue]:
         entries += _list_entries(("acls", name), rules)
     for kind in ASSERTION_KINDS:
         entries += _list_entries(("expect", kind), _as_mapping(document.get("expect")).get(kind))
+    for name, router in _as_mapping(document.get("routers")).items():
+        entries += _list_entries(("routers", name, "forwards"), _as_mapping(router).get("forwards"))
     for section in ("networks", "nodes"):
         for name, entry in _as_mapping(document.get(section)).items():
             entries.append(((section, name), _as_mapping(entry)))
@@ -78,6 +80,12 @@ def _entry_issues(path: Path, entry: Entry) -> Iterator[Issue]:
             (*path, "range"),
             "the value is empty, so 'ip: auto' may assign every address of the network's subnets",
             "write a range such as 10.1.0.100-10.1.0.199, or omit the key if you mean all addresses",
+        )
+    elif section == "routers" and _is_written_empty(entry, "host_address"):
+        yield Issue(
+            (*path, "host_address"),
+            "the value is empty, so the port is open on all addresses of the default route's device",
+            "write an address of the host, or omit the key if you mean all of these",
         )
     elif section == "nodes" and _inherits_despite_trunk(entry) and not _is_dump(entry, Uplink):
         yield Issue(
