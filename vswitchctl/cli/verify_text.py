@@ -427,7 +427,7 @@ def _overall_verdict(view: VerifyView) -> str:
         blocked_pairs = {pair for fault in view.blocked for pair in fault.pairs}
         verdict = f"faults block {counted(len(blocked_pairs), 'pair')}"
     elif view.unknowns:
-        verdict = "the checked packets match the topology, but the others are not proven"
+        verdict = "the checked packets match the topology, but the rest is not proven"
     else:
         verdict = "isolation is not proven" if view.isolation_lost else "the flows match the topology"
     return verdict

@@ -72,10 +72,7 @@ def choose_sample(
         return Sample(_first_distinct(chain(packets, covering), limit), total, description)
     # The covering packets are allowed ones, so half of the limit is kept for the other kinds.
     chosen = _first_distinct(chain(islice(covering, limit // 2), packets), limit)
-    thinned = (
-        f"there are too many packets to test ({total} packets), so only 1 of every "
-        f"{math.ceil(total / limit)} packets is chosen"
-    )
+    thinned = f"there are too many packets to test ({total} packets), so only a sample of them is chosen"
     return Sample(chosen, total, f"{description}; {thinned}", is_thinned=True)
 
 
