@@ -237,7 +237,9 @@ class NatStandby(Worker, Watcher):
             if table is not None and self._loop.snapshot().holders.has_zone(zone, local.holder):
                 table.end(zone, _read_shared(table, local))
         except VswitchctlError as error:  # The other routers must still be copied.
-            LOG.debug("cannot delete old copies of NAT connections: %s", error)
+            LOG.debug(
+                "cannot delete old copies of NAT connections: %s", error, extra=about(local.holder.owner)
+            )
             return RETRY_SECONDS
         self._discard_times[zone] = None
         return None
