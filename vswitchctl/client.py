@@ -213,8 +213,16 @@ def _submitted(document: Document) -> TopologyDocument:
 
 def _with_findings(reply: W, document: Document) -> W:
     """Add the warnings of a document, because the daemon receives only its topology."""
-    findings = (*map(str, document.warnings), *reply.findings)
-    return reply.model_copy(update={"findings": findings})
+    own = [str(warning) for warning in document.warnings]
+    # The daemon repeats some of them, with the request as their place.
+    texts = {_without_place(finding) for finding in own}
+    others = [finding for finding in reply.findings if _without_place(finding) not in texts]
+    return reply.model_copy(update={"findings": (*own, *others)})
+
+
+def _without_place(finding: str) -> str:
+    _, _, text = finding.rpartition(" warning: ")
+    return text
 
 
 def _refuse_overridden_edges(document: Document) -> None:

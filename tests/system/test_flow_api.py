@@ -278,6 +278,9 @@ def test_the_client_reports_the_warnings_of_validate(shared: Stack, tmp_path: Pa
             assert sum("weights are ignored" in text for text in texts) == 1
         assert client.plan(client.graph("weights")).findings == ()
         client.destroy("weights")
+        empty = tmp_path / "empty.yaml"
+        empty.write_text("{name: empty, acls: {x: [{direction: in, action: allow, ports: []}]}}")
+        assert sum("the value is empty" in text for text in client.plan(empty).findings) == 1
 
 
 def test_a_filter_reads_each_match_as_it_is_printed(stats: Stats) -> None:
