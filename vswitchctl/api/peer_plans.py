@@ -110,8 +110,9 @@ class PeerPlans:
         return with_equal_value
 
     def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
-        """Send the change to the hosts, and return their pending replies."""
-        if not hosts:
+        """Send the change to the hosts that have ever connected, and return their pending replies."""
+        registered = self._peers.registered().keys() & hosts
+        if not registered:
             return {}
         proposal = change.propose()
         body = encode_proposal(proposal, with_sources=change.flows)
@@ -123,7 +124,7 @@ class PeerPlans:
         headers = {**JSON_HEADERS, CHANGE_HEADER: "1"}
         content = body.model_dump_json().encode()
         question = PeerRequest(f"{PREFIX}/topologies:plan", query, "POST", headers, content)
-        return self._peers.ask_all(question, hosts)
+        return self._peers.ask_all(question, registered)
 
     def _send_document(self, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
         return self._peers.ask_all(self._document_request, hosts) if hosts else {}
