@@ -89,7 +89,7 @@ class PlanningHost:
         return SimpleNamespace(
             host=self.host,
             preview=preview,
-            ovs=SimpleNamespace(read=lambda: ovs, apply=_refuse_dry_run),
+            ovs=SimpleNamespace(read=lambda: ovs, apply=_refuse_dry_run, version="3.1.0"),
             netlink=SimpleNamespace(
                 qdiscs=dict, speeds=lambda _: {}, uses=lambda _: {}, ingress_filtered=tuple
             ),

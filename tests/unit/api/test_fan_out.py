@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -161,6 +162,7 @@ def test_a_plan_asks_other_hosts_with_what_was_written_alone() -> None:
     rows = to_part(written, {}, allocate_tags(written, {}), "hv1", None)
     rows.columns["generation"] = 1
     here = MemoryService()
+    here.propose = lambda _: SimpleNamespace(stored=None, declared=None)  # The whole document must be sent.
     peers = Canned({"hv2": GONE})
     here.all["pair"] = Stored(TopologyDocument(topology=to_stored(rows).topology), 1)
     with served(here, peers) as http:

@@ -232,7 +232,7 @@ def test_every_class_of_error_is_one_of_them() -> None:
 def in_code() -> Iterator[str]:
     """Type and status of every problem that a file of the API names."""
     yield from (f"{kind} {status.value}" for _, status, kind in problems._KINDS)
-    for file in sorted(API.rglob("*.py")):
+    for file in sorted([*API.rglob("*.py"), *API.with_name("http_server").rglob("*.py")]):
         for call in (node for node in ast.walk(ast.parse(file.read_text())) if isinstance(node, ast.Call)):
             name = getattr(call.func, "attr", getattr(call.func, "id", ""))
             given = [*call.args, *(keyword.value for keyword in call.keywords)]
