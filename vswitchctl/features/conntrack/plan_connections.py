@@ -6,6 +6,7 @@ The rules and the translations are checked by the functions that end connections
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
@@ -15,15 +16,18 @@ from vswitchctl.features.conntrack.open_connections import OpenConnection, Socke
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.revoked_connections import find_revoked_connections
 from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
+from vswitchctl.model.document.assertions import Assertion
 from vswitchctl.model.document.nodes import external_bridges
-from vswitchctl.model.document.topology import Expect
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
 from vswitchctl.model.state.intent import Stored, zone_entity
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.reachability.addresses import parse_address
-from vswitchctl.reachability.check import decide_assertions
+from vswitchctl.reachability.always import check_always
+from vswitchctl.reachability.parties import Site
 from vswitchctl.reachability.ranges import NOTHING
+from vswitchctl.reachability.services import OF_VERSION, asserted_services
+from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.queries.number_holders import holder_of
 
 FIRST_CLIENT_PORT: Final = 32768
@@ -32,8 +36,8 @@ FIRST_CLIENT_PORT: Final = 32768
 MAX_PATHS: Final = 200
 """A host decides at most this many combinations of a client, a server and a port."""
 
-_Path = tuple[str, str, str, int]
-"""A client, a server, a protocol and a port."""
+_Path = tuple[str, str, str, int, int]
+"""A client, a server, a protocol, a port and an IP version."""
 
 
 def keeps_zone(before: Stored, after: Stored, user: str, successor: str) -> bool:
@@ -206,8 +210,8 @@ class Verdicts:
         if not by_path:
             return
         successors = [
-            (rewiring.successor(client) or "", rewiring.successor(server) or "", protocol, port)
-            for client, server, protocol, port in by_path
+            (rewiring.successor(client) or "", rewiring.successor(server) or "", protocol, port, version)
+            for client, server, protocol, port, version in by_path
         ]
         outcomes = zip(_decide(rewiring.old, list(by_path)), _decide(rewiring.new, successors), strict=True)
         for on_path, (old_status, new_status) in zip(by_path.values(), outcomes, strict=True):
@@ -224,7 +228,8 @@ class Verdicts:
             client, server, sockets = connection.client, connection.server, connection.sockets
             if self._rewiring.disturbed.isdisjoint((client, server)):
                 continue
-            path = client, server, sockets.protocol, sockets.destination_port
+            version = ip_address(sockets.source).version
+            path = client, server, sockets.protocol, sockets.destination_port, version
             has_ports = sockets.protocol in ("tcp", "udp", "sctp")
             is_decidable = client and server and has_ports and not connection.router
             is_within_limit = path in by_path or len(by_path) < MAX_PATHS
@@ -265,11 +270,14 @@ def _guessed_readings(sockets: Sockets, zone: int, mark: int) -> list[Connection
 
 
 def _decide(topology: Topology, paths: Sequence[_Path]) -> list[str]:
-    """Return the status of the assertion `always` for each path."""
-    assertions = [
-        {"from": {"interface": client}, "to": {"interface": server}, "protocol": protocol, "ports": [port]}
-        for client, server, protocol, port in paths
-    ]
-    expect = Expect.model_validate({"always": assertions})
-    outcomes = decide_assertions(topology.model_copy(update={"expect": expect}))
-    return [outcome.status for outcome in outcomes.values()]
+    """Return the status of the assertion `always` for each path, in the path's IP version alone."""
+    statuses = ["undecided"] * len(paths)
+    with suppress(TooMuchWork):
+        site = Site(topology, Work())
+        for number, (client, server, protocol, port, version) in enumerate(paths):
+            ends = {"from": {"interface": client}, "to": {"interface": server}}
+            assertion = Assertion.model_validate({**ends, "protocol": protocol, "ports": [port]})
+            wanted = asserted_services("always", assertion) & OF_VERSION[version]
+            if wanted:
+                statuses[number] = check_always(site, assertion, wanted).status
+    return statuses
