@@ -261,8 +261,10 @@ def _arriving(courses: Iterable[Course]) -> Iterator[Box]:
 
 def _failure(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
     """Explain why no certain way carries a connection."""
-    if not any(station.port.is_uplink for station in pair):
+    if not _is_outside(receiver):
         relayed = _list_courses(site, sender, receiver, box, relayed=True)
+        if _is_outside(sender):  # It needs a relay only if it is behind a router, through which it leaves.
+            relayed = (course for course in relayed if course.way.returns_inside is not None)
         if not subtract([box], _arriving(relayed), site.work):
             return _depends_on_outside(pair)
     return _broken(site, sender, receiver, pair, box)

@@ -402,3 +402,29 @@ def test_a_client_behind_the_address_of_the_exit_host_is_named():
     )
     lines = traffic(text, ("198.19.0.0/16", "10.9.0.0/16"))
     assert "lost tcp 80: a:eth0 → b:eth0, through the host's address, not certain" in lines
+
+
+TWO_EXITS = """
+name: t
+networks:
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+  lab: {subnets: 10.2.0.0/24, gateway: 10.2.0.1}
+  wan: {subnets: 198.51.100.0/24}
+routers:
+  a: {networks: [web], through_host: true, floating: {203.0.113.9: web1}}
+  b: {networks: [lab], through_host: true}
+nodes:
+  br0: {kind: bridge}
+  up: {kind: uplink, bridge: br0, interface: eno1, network: wan}
+  web1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: 10.1.0.9/24}}}
+  lab1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lab, ip: 10.2.0.9/24}}}
+"""
+
+
+def test_the_loss_of_a_path_that_the_outside_may_relay_is_not_certain() -> None:
+    with_uplink = "[lab], outside: wan, nat: 198.51.100.10, routes: {to: default, via: 198.51.100.1}"
+    new = TWO_EXITS.replace("[lab], through_host: true", with_uplink)
+    new = new.replace("100.0/24}", "100.0/24, gateway: 198.51.100.2}")
+    assert [line for line in plain_lines(TWO_EXITS, new) if "→ web1" in line] == [
+        "lost   all traffic: lab1:eth0 → web1:eth0, NAT address 203.0.113.9, not certain"
+    ]

@@ -133,3 +133,12 @@ def test_a_further_network_of_the_host_is_open_only_to_the_router_that_lists_it(
     text = edited(("nodes:", other), ("routers:", far), far1, text=THROUGH_HOST)
     assert status(text, SHOP, "10.20.0.5") == "holds"
     assert status(text, '{interface: "far1:eth0"}', "10.20.0.5") == "undecided"
+
+
+def test_a_system_behind_a_router_may_reach_an_exit_host_through_the_outside():
+    other = "  other: {networks: [far], through_host: true, floating: {203.0.113.21: far1}}\nnodes:"
+    far = "  far: {subnets: 10.9.0.0/24, gateway: 10.9.0.1}\nrouters:"
+    far1 = with_node("far1", "far", "10.9.0.11/24, acls: public")
+    public = ("  shop: [", "  public: [{direction: in, action: allow, from: outside}]\n  shop: [")
+    text = edited(("nodes:", other), ("routers:", far), far1, public, text=SITE)
+    assert status(text, "192.168.7.2", '{interface: "far1:eth0"}') == "undecided"

@@ -132,8 +132,15 @@ class Comparison:
         for own, other in zip(more, less, strict=True):  # This pairs the fields of `Reach` in their order.
             is_certain = own is more.certain
             for path, boxes in own.items():
-                remaining = self._subtract_boxes(boxes, other[path] + found[path])
+                holes = other[path] + found[path]
+                if own is more.relayed:
+                    holes += less.certain.get(path, [])
+                remaining = self._subtract_boxes(boxes, holes)
                 found[path] += remaining
+                if is_certain and less.relayed.get(path):  # The outside may relay what `less` lacks.
+                    unrelayed = self._subtract_boxes(remaining, less.relayed[path])
+                    yield False, path, self._subtract_boxes(remaining, unrelayed)
+                    remaining = unrelayed
                 yield is_certain, path, remaining
 
     def _subtract_boxes(self, boxes: list[Box], holes: list[Box]) -> list[Box]:
