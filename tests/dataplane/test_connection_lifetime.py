@@ -144,8 +144,9 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
     router = Holder(Owner("site", "routers/edge"))
     loop = SimpleNamespace(snapshot=lambda: Snapshot(holders=InstalledHolders({1: router})))
     standby = nat_standby.NatStandby(dict, loop, None, None)
-    local = nat_standby.LocalRouter(router, 1, SimpleNamespace(floating=()), None)
-    copy = nat_standby._Copy("hv1")
+    rules = SimpleNamespace(has=lambda _: True)
+    local = nat_standby.LocalRouter(router, 1, SimpleNamespace(floating=()), None, rules)
+    copy = nat_standby._Copy("hv1", rules=rules)
 
     def copy_after_an_hour(**change) -> None:
         nonlocal copy

@@ -165,7 +165,8 @@ def test_a_sample_has_a_pair_of_every_two_classes() -> None:
     assert pairs == wanted
     few = choose_sample(implied, ends, ends, 100)
     assert 50 < len(few.questions) <= 100
-    assert "too many packets to test (" in few.words and " packets), so only a sample of them is chosen" in few.words
+    assert "too many packets to test (" in few.words
+    assert " packets), so only a sample of them is chosen" in few.words
 
 
 def test_names_stand_for_endpoints() -> None:
