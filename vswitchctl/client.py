@@ -213,10 +213,10 @@ def _submitted(document: Document) -> TopologyDocument:
 
 def _with_findings(reply: W, document: Document) -> W:
     """Add the warnings of a document, because the daemon receives only its topology."""
-    own = [str(warning) for warning in document.warnings]
+    own: list[str] = [str(warning) for warning in document.warnings]
     # The daemon repeats some of them, with the request as their place.
     texts = {_without_place(finding) for finding in own}
-    others = [finding for finding in reply.findings if _without_place(finding) not in texts]
+    others: list[str] = [finding for finding in reply.findings if _without_place(finding) not in texts]
     return reply.model_copy(update={"findings": (*own, *others)})
 
 
