@@ -6,11 +6,12 @@ import copy
 import json
 import re
 from collections.abc import Callable
+from ipaddress import ip_address, ip_network
 from itertools import pairwise, product
 from random import Random
 
-from tests.support.differential.addresses import THROUGH_HOST, WANS
-from tests.support.differential.draft import Document, Draft
+from tests.support.differential.addresses import OFFICE_NEIGHBOUR, THROUGH_HOST, WANS
+from tests.support.differential.draft import Document, Draft, list_interfaces
 from tests.support.differential.edits import endpoints, policy, routing, wiring
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.load import load_text
@@ -91,11 +92,27 @@ class Generator(Draft):
             edit = edit or self.random.choices(list(EDITS), list(EDITS.values()))[0]
             former = copy.deepcopy(self.document)
             edit(self)
+            self._drop_routes_to_absent_machines()
             if self.document != former and is_valid(self.document):
                 return edit.__name__
             self.document = former
             edit = None
         raise AssertionError(f"no edit is valid: {load_text(json.dumps(self.document)).findings}")
+
+    def _drop_routes_to_absent_machines(self) -> None:
+        """Delete the routes whose endpoint has left a trunk's network, as the trunk has no next hop."""
+        trunked = {name for node in self.document["nodes"].values() for name in node.get("trunk", ())}
+        for router in self.document["routers"].values():
+            for network in trunked.intersection(router["networks"]):
+                subnet = ip_network(self.document["networks"][network]["subnets"][0])
+                present = {OFFICE_NEIGHBOUR}
+                for interface in list_interfaces(self.document).values():
+                    if interface["network"] == network:
+                        present.update(address.partition("/")[0] for address in interface["ip"])
+                for route in list(router["routes"]):
+                    via = route.get("via")
+                    if via and via not in present and ip_address(via) in subnet:
+                        router["routes"].remove(route)
 
     def delete_rules_without_effect(self) -> int:
         """Follow the notes of `validate` one at a time, and return the number of deleted rules."""
