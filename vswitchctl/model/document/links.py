@@ -6,6 +6,7 @@ from typing import Annotated, Final, Literal
 
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.document.value_types import (
     EndText,
     Entity,
@@ -57,6 +58,14 @@ class Link(Entity):
         description=(
             "The number that tells parallel links between two Open vSwitch bridges of one host apart. "
             "Default: 1."
+        ),
+    )
+    emulate: Emulation | None = key(
+        None,
+        since="0.11.0",
+        description=(
+            "The rate, delay and loss of the link in each direction. This key makes the link a veth pair. "
+            "Default: none."
         ),
     )
 
