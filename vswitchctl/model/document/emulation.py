@@ -2,15 +2,130 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.document.declaration import key
+import re
+from decimal import Decimal
+from typing import Annotated, Any, Final, Self
+
+from pydantic import AfterValidator, BeforeValidator, model_validator
+
+from vswitchctl.model.document import patterns
+from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.qos import Rate, rate_bits
 from vswitchctl.model.document.value_types import Entity
+
+MAX_RATE: Final = "100gbit"
+MAX_DELAY: Final = "60s"
+MAX_JITTER: Final = "2s"  # netem keeps the jitter in 31 bits of nanoseconds (net/sched/sch_netem.c).
+MAX_QUEUE: Final = 100_000
+
+_MICROSECONDS: Final = {"us": 1, "ms": 10**3, "s": 10**6}
+_NUMBER: Final = r"([0-9]{1,12}(?:\.[0-9]{1,20})?)"
+_TIME: Final = rf"^\s*{_NUMBER}\s*(us|ms|s)\s*$"
+_PERCENTAGE: Final = rf"^\s*{_NUMBER}\s*%\s*$"
+_TIME_SCHEMA: Final = {"type": "string", "pattern": _TIME}
+
+
+def _split_time(value: Any) -> tuple[str, str]:
+    match = re.match(_TIME, str(value))
+    if match is None:
+        raise ValueError("a time must be a number with the unit us, ms or s; write a value such as 5ms")
+    return match[1], match[2]
+
+
+def _seconds(time: str | None) -> float:
+    """Convert a time such as '5ms' to seconds, rounded to whole microseconds."""
+    if time is None:
+        return 0.0
+    number, unit = _split_time(time)
+    return round(Decimal(number) * _MICROSECONDS[unit]) / 10**6
+
+
+def _time_up_to(limit: str) -> BeforeValidator:
+    def parse(value: Any) -> str:
+        time = "".join(_split_time(value))
+        if _seconds(time) > _seconds(limit):
+            raise ValueError(f"this time can be at most {limit}; write a smaller value")
+        return time
+
+    return BeforeValidator(parse)
+
+
+def _parse_loss(value: Any) -> str:
+    match = re.match(_PERCENTAGE, str(value))
+    if match is None or Decimal(match[1]) > 100:
+        raise ValueError("a loss must be a percentage from 0% to 100%; write a value such as 1% or 0.5%")
+    return f"{match[1]}%"
+
+
+def _check_rate(rate: str) -> str:
+    if rate_bits(rate) > rate_bits(MAX_RATE):
+        raise ValueError(f"a link can emulate at most {MAX_RATE}; write a smaller rate, or remove it")
+    return rate
 
 
 class Emulation(Entity):
     """The rate, delay and loss that a link has in each direction."""
 
-    rate: str | None = key(None, description="The rate of the link, such as 10mbit. Default: no limit.")
-    delay: str | None = key(None, description="The delay of each packet, such as 5ms. Default: none.")
-    jitter: str | None = key(None, description="The variation of the delay, such as 1ms. Default: none.")
-    loss: str | None = key(None, description="The share of lost packets, such as 1%. Default: none.")
-    queue: int | None = key(None, ge=1, description="The number of packets that can wait. Default: 1000.")
+    rate: Annotated[Rate, AfterValidator(_check_rate)] | None = key(
+        None,
+        schema=patterns.RATE,
+        description="The rate of the link, including Ethernet headers, such as 10mbit. Default: no limit.",
+    )
+    delay: Annotated[str, _time_up_to(MAX_DELAY)] | None = key(
+        None, schema=_TIME_SCHEMA, description="The delay of each packet, such as 5ms. Default: none."
+    )
+    jitter: Annotated[str, _time_up_to(MAX_JITTER)] | None = key(
+        None,
+        schema=_TIME_SCHEMA,
+        description=(
+            "The most by which a packet's delay is randomly shorter or longer, such as 1ms. Packets can "
+            "then overtake each other. Default: none."
+        ),
+    )
+    loss: Annotated[str, BeforeValidator(_parse_loss)] | None = key(
+        None,
+        schema={"type": "string", "pattern": _PERCENTAGE},
+        description="The share of packets that are lost at random, such as 1%. Default: none.",
+    )
+    queue: Annotated[int, Quantity("a queue length", "packets")] | None = key(
+        None,
+        ge=1,
+        le=MAX_QUEUE,
+        description=(
+            "The number of packets that can wait for the rate. Without 'rate', it limits the packets that "
+            "are being delayed. Default: 1000, or 10000 without 'rate'."
+        ),
+    )
+
+    @model_validator(mode="after")
+    def _check_jitter(self) -> Self:
+        if self.jitter_seconds > self.delay_seconds:
+            raise ValueError(
+                "the jitter cannot exceed the delay, because no packet arrives before it is sent; set "
+                f"'delay' to at least {self.jitter}"
+            )
+        return self
+
+    @property
+    def bits_per_second(self) -> int | None:
+        """Return the rate, or None if it has no limit."""
+        return None if self.rate is None else rate_bits(self.rate)
+
+    @property
+    def delay_seconds(self) -> float:
+        return _seconds(self.delay)
+
+    @property
+    def jitter_seconds(self) -> float:
+        return _seconds(self.jitter)
+
+    @property
+    def loss_share(self) -> float:
+        """Return the loss as a number from 0 to 1."""
+        return 0.0 if self.loss is None else float(Decimal(self.loss.removesuffix("%")) / 100)
+
+    @property
+    def summary(self) -> str:
+        """List the declared values, as in 'rate 10mbit, delay 5ms'."""
+        values = self.model_dump(exclude={"description"}, exclude_none=True)
+        return ", ".join(f"{name} {value}" for name, value in values.items())
