@@ -27,8 +27,8 @@ def check_keys(subject: Subject) -> Iterator[Issue]:
             continue
         path = ("nodes", name)
         if node.controller is None:
-            for key in ("dpid", "network"):
-                if getattr(node, key) is not None:
+            for key in ("dpid", "network", "protocols"):
+                if getattr(node, key):
                     message = f"only a bridge with the key 'controller' can have the key '{key}'"
                     yield Issue((*path, key), message, "remove the key, or add 'controller'")
             continue
@@ -106,6 +106,24 @@ def _link_problem(subject: Subject, wired: WiredLink, end: str, node: Node, brid
     return ""
 
 
+def check_port_numbers(subject: Subject) -> Iterator[Issue]:
+    bridges = controlled_bridges(subject.topology)
+    holders: dict[tuple[str, int], str] = {}
+    for wired in subject.wired:
+        for bridge, number in wired.link.ofports.items():
+            path = (*wired.path, "ofports", bridge)
+            peer = dict(wired.link.ways).get(bridge)
+            if peer is None:
+                message = f"'{bridge}' is not a bridge at an end of this link"
+                yield Issue(path, message, "give port numbers only for the bridges in 'ends'")
+            elif bridge not in bridges:
+                message = f"'{bridge}' is not a bridge with a controller, so you cannot number its ports"
+                yield Issue(path, message, f"remove '{bridge}' from 'ofports'")
+            elif holders.setdefault((bridge, number), peer) != peer:
+                message = f"port {number} of bridge '{bridge}' already leads to '{holders[bridge, number]}'"
+                yield Issue(path, message, "choose another number")
+
+
 def check_borders(subject: Subject) -> Iterator[Issue]:
     """Allow each connected group of bridges with a controller only one link to the other bridges.
 
@@ -126,4 +144,4 @@ def check_borders(subject: Subject) -> Iterator[Issue]:
             yield Issue(wired.path, message, "remove this link")
 
 
-HOOKS = CheckHooks(layout=(check_keys, check_interfaces, check_links, check_borders))
+HOOKS = CheckHooks(layout=(check_keys, check_interfaces, check_links, check_port_numbers, check_borders))

@@ -1,12 +1,14 @@
-"""The address of a user's OpenFlow controller."""
+"""The address and the OpenFlow versions of a user's OpenFlow controller."""
 
 from __future__ import annotations
 
 import hashlib
 import re
-from typing import Final
+from typing import Final, Literal
 
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
+
+OpenFlowVersion = Literal["OpenFlow10", "OpenFlow11", "OpenFlow12", "OpenFlow13", "OpenFlow14", "OpenFlow15"]
 
 UNIX: Final = "unix:"
 

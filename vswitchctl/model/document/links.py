@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from typing import Annotated, Final, Literal
 
+from pydantic import Field
+
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.document.value_types import (
     EndText,
     Entity,
+    Name,
     UdpPort,
 )
 from vswitchctl.model.identifiers import with_link_number
 
 MAX_PARALLEL_LINKS: Final = 64
+
+OpenFlowPort = Annotated[int, Field(ge=1, le=65279), Quantity("a port number")]
+"""The range of ofport_request in ovs-vswitchd.conf.db(5)."""
 
 
 class Link(Entity):
@@ -60,6 +66,15 @@ class Link(Entity):
             "Default: 1."
         ),
     )
+    ofports: dict[Name, OpenFlowPort] = key(
+        default_factory=dict,
+        since="0.11.0",
+        examples=[{"s1": 3, "s2": 1}],
+        description=(
+            "The OpenFlow port numbers of the link, by the name of the bridge, which must have a controller. "
+            "Default: an existing port keeps its number, and a new one gets the next."
+        ),
+    )
     emulate: Emulation | None = key(
         None,
         since="0.11.0",
@@ -68,6 +83,10 @@ class Link(Entity):
             "Default: none."
         ),
     )
+
+    def __hash__(self) -> int:
+        """Keep a link hashable, although `ofports` is a dict."""
+        return hash((self.ends, self.number))
 
     @property
     def ways(self) -> tuple[tuple[str, str], tuple[str, str]]:

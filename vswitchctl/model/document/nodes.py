@@ -17,7 +17,7 @@ from pydantic import (
 )
 
 from vswitchctl.model.document import patterns
-from vswitchctl.model.document.controllers import controller_address
+from vswitchctl.model.document.controllers import OpenFlowVersion, controller_address
 from vswitchctl.model.document.datapath_ids import DPID_MAX, parse_dpid
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
@@ -123,6 +123,12 @@ class Bridge(Placed):
             "The datapath ID of a bridge with a controller, as a number or as 16 hexadecimal digits in "
             "quotes. Default: a hash of the bridge's name."
         ),
+    )
+    protocols: Annotated[tuple[OpenFlowVersion, ...], ONE_OR_MANY] = key(
+        (),
+        since="0.11.0",
+        examples=[["OpenFlow13"]],
+        description="The OpenFlow versions that the bridge offers to its controller. Default: all.",
     )
     network: Name | None = key(
         None,
