@@ -1,10 +1,10 @@
-"""The `import` commands, which create a topology file from libvirt's configuration or from a graph file."""
+"""The `import` commands, which create a topology file from libvirt, a graph file or a Mininet script."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -16,6 +16,7 @@ from vswitchctl.errors import UserError, VswitchctlError
 
 if TYPE_CHECKING:
     from vswitchctl.model.topology import Topology
+    from vswitchctl.topology.formats.graph_import import Imported
 
 PlugOption = Annotated[
     bool,
@@ -28,7 +29,7 @@ PlugOption = Annotated[
     ),
 ]
 
-import_app = typer.Typer(help="Create a topology file from libvirt's configuration or from a graph file.")
+import_app = typer.Typer(help="Create a topology file from libvirt, a graph file or a Mininet script.")
 
 
 def register(app: typer.Typer) -> None:
@@ -185,12 +186,112 @@ def import_graph(
     """
     from vswitchctl.topology.formats.graph_import import import_graph
 
+    _refuse_overwriting(file, output, "graph file")
+    _write_imported(import_graph(file, name=name, tenant=tenant), output, json)
+
+
+def _mn_option(name: str, text: str) -> Any:
+    return typer.Option(name, help=f"As for mn, {text}.")
+
+
+@import_app.command("mininet")
+def import_mininet(
+    script: Annotated[
+        Path | None,
+        typer.Argument(
+            metavar="SCRIPT",
+            readable=False,
+            help="A script that builds Mininet(), or a file for 'mn --custom'. A built-in shape needs none.",
+        ),
+    ] = None,
+    arguments: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="ARGUMENT...", help="The script's own arguments, after '--'."),
+    ] = None,
+    output: OutOption = None,
+    name: Annotated[
+        str, typer.Option("--name", help="The name of the new topology. Default: the name of the script.")
+    ] = "",
+    controller: Annotated[
+        str | None,
+        typer.Option(
+            "--controller",
+            metavar="ADDRESS",
+            help=(
+                "Give all bridges this controller, or with 'app' the socket of 'vswitchctl app run'. "
+                "Default: the script's remote controller, and 'app' for a Topo."
+            ),
+        ),
+    ] = None,
+    managed: Annotated[
+        bool, typer.Option("--managed", help="Create managed bridges, which forward without a controller.")
+    ] = False,
+    topo: Annotated[str, _mn_option("--topo", "a Topo of the file or a shape, such as tree,2,3")] = "",
+    switch: Annotated[str, _mn_option("--switch", "the switches, such as ovs,protocols=OpenFlow13")] = "",
+    link: Annotated[str, _mn_option("--link", "the links, such as tc,bw=10. Default: tc")] = "",
+    ipbase: Annotated[str, _mn_option("--ipbase", "the subnet of the hosts. Default: 10.0.0.0/8")] = "",
+    mac: Annotated[bool, _mn_option("--mac", "number the MAC addresses of the hosts from 1")] = False,
+    json: JsonOption = False,
+) -> None:
+    """Create a topology file from a Mininet script.
+
+    The command needs Mininet's Python package but no root, and starts no network. It lists everything that
+    it could not carry over.
+
+    It runs the script with your permissions, and records shell commands instead of running them. This is no
+    sandbox, so import only scripts that you trust.
+    """
+    from vswitchctl.app_runner.launch import default_address
+    from vswitchctl.topology.formats.mininet_import.conversion import Control, convert
+    from vswitchctl.topology.formats.mininet_import.launch import record
+    from vswitchctl.topology.formats.mininet_import.recording import Request
+    from vswitchctl.topology.formats.naming import as_name
+
+    if script is not None:
+        if not script.is_file():
+            raise UserError(f"{script} is not a file", "give the path of a script, or a shape with --topo")
+        _refuse_overwriting(script, output, "script")
+    elif not topo:
+        raise UserError("there is nothing to import", "give a script, or a shape such as '--topo tree,2,3'")
+    if managed and controller is not None:
+        raise UserError("a managed bridge has no controller", "give either --managed or --controller")
+    app_socket = default_address()
+    control = Control(managed, _chosen_controller(controller, app_socket), app_socket)
+    request = Request(str(script or ""), arguments or [], topo, switch, link, ipbase, mac)
+    name = name or as_name(script.stem if script else topo.partition(",")[0]) or "mininet"
+    imported = convert(record(request), name, request.script or topo, control)
+    _write_imported(imported, output, json)
+    _name_controllers(imported.document.require(), app_socket)
+
+
+def _chosen_controller(text: str | None, app_socket: str) -> str:
+    from vswitchctl.model.document.controllers import controller_address
+
+    if text is None:
+        return ""
+    try:
+        return controller_address(app_socket if text == "app" else text)
+    except ValueError as error:
+        raise UserError("--controller takes 'app' or an address", str(error)) from error
+
+
+def _name_controllers(topology: Topology, app_socket: str) -> None:
+    from vswitchctl.topology.queries.controllers import controlled_bridges
+
+    for address in dict.fromkeys(bridge.controller for bridge in controlled_bridges(topology).values()):
+        listen = "" if address == app_socket else f" --listen {address}"
+        note_line(f"the bridges need a controller at {address}, such as: vswitchctl app run{listen} APP")
+
+
+def _refuse_overwriting(file: Path, output: Path | None, noun: str) -> None:
     if output is not None and output.exists() and file.exists() and output.samefile(file):
         raise UserError(
-            f"the output file {output} would overwrite the graph file that is being imported",
+            f"the output file {output} would overwrite the {noun} that is being imported",
             "give another file with --output",
         )
-    imported = import_graph(file, name=name, tenant=tenant)
+
+
+def _write_imported(imported: Imported, output: Path | None, json: bool) -> None:
     topology = imported.document.require()
     _write_topology(topology, output, json or (output is not None and output.suffix.lower() == ".json"))
     print_findings(imported.document.warnings)

@@ -1,10 +1,12 @@
 """Recognizes files from other network lab programs that could be mistaken for a topology.
 
-The recognized formats are containerlab and netlab (YAML), and GNS3 and MiniEdit (JSON).
+The recognized formats are containerlab and netlab (YAML), GNS3 and MiniEdit (JSON), and Mininet (Python).
 """
 
 from __future__ import annotations
 
+import re
+import shlex
 from typing import Any, Final, Literal
 
 from vswitchctl.topology.formats.foreign_attributes import add_import_hint
@@ -25,6 +27,8 @@ _GNS3_KEYS: Final = frozenset(("project_id", "revision", "topology"))
 
 _MINIEDIT_KEYS: Final = frozenset(("controllers", "hosts", "links", "switches"))
 """Every MiniEdit file has these keys (see saveTopology in Mininet's examples/miniedit.py)."""
+
+_MININET_IMPORT: Final = re.compile(rb"^(?:\xef\xbb\xbf)?[ \t]*(?:from|import)[ \t]+mininet\b", re.MULTILINE)
 
 Program = Literal["containerlab", "netlab", "GNS3", "MiniEdit"]
 
@@ -96,6 +100,15 @@ def _is_netlab_link(link: Any, names: set[str]) -> bool:
     if isinstance(link, MarkedDict):
         return "interfaces" in link or any(name in names for name in link)
     return isinstance(link, str | MarkedList)
+
+
+def is_mininet_script(content: bytes, source: Source) -> bool:
+    """Check whether a file imports Mininet. If so, report an error that names the right command."""
+    if b"mininet" not in content or not _MININET_IMPORT.search(content):
+        return False
+    remedy = f"convert it with: vswitchctl import mininet {shlex.quote(source.place.file)} --output lab.yaml"
+    source.error(0, (), "the file is a Mininet script", remedy)
+    return True
 
 
 def is_lab_file(source: Source) -> bool:

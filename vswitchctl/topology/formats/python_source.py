@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import os
+import re
 import runpy
 import sys
 import traceback
@@ -15,14 +16,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
 from pathlib import Path as FilePath
-from typing import Any
+from typing import Any, Final
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
 from vswitchctl.topology.document import Document, Finding, sort_findings
+from vswitchctl.topology.formats.lab_files import is_mininet_script
 from vswitchctl.topology.formats.networkx_io import load_networkx, plain
 from vswitchctl.topology.loading.marked_data import Place, Source, mark, shown
 from vswitchctl.topology.validate import assemble
+
+_MAKES_TOPOLOGY: Final = re.compile(rb"^topology\s*[=:]", re.MULTILINE)
+_BUILDS_MININET: Final = re.compile(rb"\bMininet\s*\(")
 
 
 def run_file(path: FilePath) -> Document:
@@ -31,7 +36,13 @@ def run_file(path: FilePath) -> Document:
     The variable must hold a TopologyBuilder, a Topology or a networkx graph.
     """
     # Read the file first, so that a read error is not reported as a Python error.
-    guard_warnings = tuple(_skipped_guards(path.read_bytes(), str(path)))
+    program = path.read_bytes()
+    source = Source(Place(str(path)))
+    # A Mininet script would start its network, but a topology file may take its graph from a Topo.
+    is_topology = _MAKES_TOPOLOGY.search(program) and not _BUILDS_MININET.search(program)
+    if not is_topology and is_mininet_script(program, source):
+        return assemble(source)
+    guard_warnings = tuple(_skipped_guards(program, str(path)))
     document = _run(path)
     return replace(document, findings=sort_findings((*document.findings, *guard_warnings)))
 

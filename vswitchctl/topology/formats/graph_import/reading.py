@@ -16,7 +16,7 @@ from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graphml import parse_graphml
 from vswitchctl.topology.formats.input_files import detect_format, read_bytes
 from vswitchctl.topology.formats.json_source import read_json
-from vswitchctl.topology.formats.lab_files import detect_lab_program
+from vswitchctl.topology.formats.lab_files import detect_lab_program, is_mininet_script
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.loading.marked_data import (
@@ -47,6 +47,8 @@ def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | No
     """
     try:
         raw = read_bytes(path)
+        if is_mininet_script(raw, source):
+            return None
         if detect_format(raw) == "graphml":
             return _read_xml_graph(decode_xml(raw, source), source)
         text = _decode_graph_file(raw, source, notes)

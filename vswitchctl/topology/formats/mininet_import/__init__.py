@@ -1,0 +1,1 @@
+"""Imports Mininet scripts as topologies. See docs/design/mininet-import.md."""

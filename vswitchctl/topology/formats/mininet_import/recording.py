@@ -1,0 +1,63 @@
+"""What the process that runs a Mininet script is asked to do, and what it reports."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Literal
+
+
+@dataclass
+class Request:
+    """A script with its arguments, and the options of `mn` that describe a network."""
+
+    script: str = ""
+    arguments: list[str] = field(default_factory=list)
+    topo: str = ""
+    switch: str = ""
+    link: str = ""
+    ipbase: str = ""
+    mac: bool = False
+
+
+@dataclass
+class Port:
+    node: str
+    name: str
+    number: int
+    mac: str | None
+    """None if Mininet would choose a random address."""
+    shaping: dict[str, str]
+    """The arguments of `TCIntf.config` that are in effect."""
+
+
+@dataclass
+class Switch:
+    dpid: str
+    protocols: str
+    forwarding: Literal["learning", "controller", "nothing"]
+    controller: str
+    """The address of the controller, or an empty string if the script gives none."""
+
+
+@dataclass
+class Command:
+    node: str
+    """The name of a node, or an empty string for the computer itself."""
+    text: str
+
+
+@dataclass
+class Recording:
+    hosts: list[str] = field(default_factory=list)
+    switches: dict[str, Switch] = field(default_factory=dict)
+    links: list[tuple[Port, Port]] = field(default_factory=list)
+    commands: list[Command] = field(default_factory=list)
+    omitted: dict[str, list[str]] = field(default_factory=dict)
+    """Maps each thing that cannot be carried over to the nodes or links that have it."""
+    error: tuple[str, str] | None = None
+    """The message and the remedy, if the script has built no network."""
+
+    def omit(self, thing: str, owner: str = "") -> None:
+        owners = self.omitted.setdefault(thing, [])
+        if owner:
+            owners.append(owner)

@@ -1,0 +1,91 @@
+"""Describes the Mininet objects of a script as plain data."""
+
+from __future__ import annotations
+
+from pathlib import PurePath
+from typing import Any, Final
+
+from vswitchctl.topology.formats.mininet_import.installed import mininet
+from vswitchctl.topology.formats.mininet_import.recorder import SHAPING, Recorder
+from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Switch
+
+_LEARNING_CONTROLLERS: Final = ("controller", "ovs-controller", "test-controller", "ovs-testcontroller")
+"""The programs of Mininet's default controllers, which make each switch learn MAC addresses."""
+
+
+def describe_network(recorder: Recorder) -> Recording:
+    recording = recorder.recording
+    for node in recorder.nodes.values():
+        _add_node(recorder, node)
+    names = {*recording.hosts, *recording.switches}
+    for link in recorder.links:
+        ends = (link.intf1, link.intf2)  # They are None in a deleted link.
+        if all(end is not None and end.node.name in names and end in end.node.ports for end in ends):
+            recording.links.append((_port(recorder, link.intf1), _port(recorder, link.intf2)))
+    return recording
+
+
+def _add_node(recorder: Recorder, node: Any) -> None:
+    recording = recorder.recording
+    kinds = mininet("node")
+    if isinstance(node, kinds.Controller):
+        if PurePath(node.command).name not in _LEARNING_CONTROLLERS:
+            recording.omit(f"the start of the controller '{node.command} {node.cargs}'", node.name)
+    elif isinstance(node, kinds.Switch):
+        recording.switches[node.name] = _switch(recorder, node)
+        _omit_switch_settings(recording, node)
+    elif node.inNamespace:
+        recording.hosts.append(node.name)
+    else:
+        recording.omit("a node outside a namespace, such as one for NAT, and its links", node.name)
+        recording.commands = [command for command in recording.commands if command.node != node.name]
+    if node.params.get("cpu") not in (None, -1) or node.params.get("cores") is not None:
+        recording.omit("the CPU limit", node.name)
+    for interface in node.intfList():
+        if interface.link is None and interface.name != "lo":
+            recording.omit(f"the device {interface.name} of the computer", node.name)
+
+
+def _switch(recorder: Recorder, node: Any) -> Switch:
+    controllers = recorder.controllers.get(node, recorder.net.controllers if recorder.net else [])
+    protocols = getattr(node, "protocols", None) or ""
+    switch = Switch(str(node.dpid), str(protocols), "learning", "")
+    if isinstance(node, mininet("nodelib").LinuxBridge):
+        return switch
+    is_standalone = getattr(node, "failMode", "") == "standalone"
+    addresses = [_address(controller) for controller in controllers if not _only_learns(controller)]
+    if addresses:
+        switch.forwarding = "controller"
+        switch.controller, *others = dict.fromkeys(addresses)
+        for address in others:
+            recorder.recording.omit(f"the further controller {address}", node.name)
+        if is_standalone:
+            recorder.recording.omit("the fail mode 'standalone'", node.name)
+    elif not controllers and not is_standalone:
+        switch.forwarding = "nothing"
+    return switch
+
+
+def _only_learns(controller: Any) -> bool:
+    has_own_start = type(controller).start is not mininet("node").Controller.start
+    return not has_own_start and PurePath(controller.command).name in _LEARNING_CONTROLLERS
+
+
+def _address(controller: Any) -> str:
+    return f"{controller.protocol}:{controller.ip}:{controller.port}" if controller.ip else ""
+
+
+def _omit_switch_settings(recording: Recording, node: Any) -> None:
+    if not isinstance(node, mininet("node").OVSSwitch):
+        recording.omit(f"the type {type(node).__name__}, which Open vSwitch replaces", node.name)
+    for setting in ("stp", "inband", "listenPort"):
+        if getattr(node, setting, None):
+            recording.omit(f"the setting '{setting}'", node.name)
+
+
+def _port(recorder: Recorder, interface: Any) -> Port:
+    node = interface.node
+    if not isinstance(interface, mininet("link").TCIntf) and any(map(interface.params.get, SHAPING)):
+        recorder.recording.omit("link parameters, which Mininet also ignores without TCLink", interface.name)
+    mac = None if interface.mac in recorder.random_macs else interface.mac
+    return Port(node.name, interface.name, node.ports[interface], mac, recorder.shaping.get(interface, {}))
