@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from types import MappingProxyType
 from typing import ClassVar, NamedTuple
 
+from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.feature import Hooks
 from vswitchctl.model.state.domains import ObservedDomains
@@ -69,7 +71,8 @@ class SwitchAccess(NamedTuple):
     appctl: Callable[..., str]
 
 
-class HostChange(NamedTuple):
+@dataclass(frozen=True)
+class HostChange:
     """A change of a stored topology, as one host sees it before the change is made."""
 
     before: Stored
@@ -77,6 +80,18 @@ class HostChange(NamedTuple):
     """The proposed topology with the future addresses of its VMs, or None if the topology is destroyed."""
     loop: LoopHandle
     switch: SwitchAccess | None = None
+
+    @cached_property
+    def rewiring(self) -> Rewiring:
+        return Rewiring(self.before, self.after)
+
+
+class Cuts(NamedTuple):
+    """The open connections that a change cuts on this host."""
+
+    are_possible: bool = False
+    """If true, other hosts may have such connections too, so a host that gives no answer must be named."""
+    interruptions: Sequence[InterruptionView] = ()
 
 
 class ResourcePlan(NamedTuple):
@@ -110,8 +125,8 @@ class PlanHooks(Hooks):
     interruptions: Callable[[HostChange], Iterable[InterruptionView]] = lambda _: ()
     """Yield the traffic that a change interrupts. Every host runs this hook, and equal entries are merged."""
 
-    may_cut: Callable[[HostChange], bool] = lambda _: False
-    """Check whether a change may cut connections, so that a host that gives no answer must be named."""
+    cuts: Callable[[HostChange], Cuts] = lambda _: Cuts()
+    """Return the open connections that a change cuts, which are merged with the interruptions."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
     """This hook lists how applying the topology would change the feature's resources.

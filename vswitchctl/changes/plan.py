@@ -38,7 +38,6 @@ from vswitchctl.changes.refuse_uplinks import (
 )
 from vswitchctl.changes.remote import RemotePlanner
 from vswitchctl.changes.requests import ChangeRequest
-from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.changes.vm_mtus import mtu_warnings
 from vswitchctl.changes.vm_protection import (
     disconnected_vm_warnings,
@@ -229,10 +228,13 @@ class Planner:
 
     def _with_interruptions(self, view: PlanView, before: Stored, after: Stored | None) -> PlanView:
         change = HostChange(before, after, self._loop, self._switch)
-        interruptions = list(Rewiring(before, after).interruptions())
+        interruptions = list(change.rewiring.interruptions())
+        may_cut = False
         for hooks in self._features:
+            cuts = hooks.cuts(change)
+            may_cut |= cuts.are_possible
+            interruptions += cuts.interruptions
             interruptions += hooks.interruptions(change)
-        may_cut = any(hooks.may_cut(change) for hooks in self._features)
         return view.model_copy(
             update={"interruptions": merge_interruptions(interruptions), "may_cut_connections": may_cut}
         )

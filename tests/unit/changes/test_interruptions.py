@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
+from types import SimpleNamespace
 
 import pytest
 
@@ -16,6 +16,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.plan import HOOKS
 from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks
+from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.model.state.conntrack import Connection, Ends
 from vswitchctl.model.views.interruptions import (
     CutConnection,
@@ -72,9 +73,9 @@ def test_an_addition_puts_no_connection_at_risk() -> None:
     del nodes["db1"]
     links = tuple(link for link in before.topology.links if "db1:eth0" not in link.ends)
     without_db = replace(before, topology=before.topology.model_copy(update={"nodes": nodes, "links": links}))
-    loop: Any = None
-    assert not HOOKS.may_cut(HostChange(without_db, before, loop))
-    assert HOOKS.may_cut(HostChange(before, without_db, loop))
+    loop = SimpleNamespace(host="hv1")
+    assert not HOOKS.cuts(HostChange(without_db, before, loop)).are_possible
+    assert HOOKS.cuts(HostChange(before, without_db, loop)).are_possible
     (entry,) = Rewiring(before, without_db).interruptions()
     assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))
 
@@ -101,7 +102,8 @@ def test_a_removed_network_does_not_concern_an_interface_that_shares_its_subnet(
     reply = Ends("203.0.113.5", "10.1.0.11", 443, 40000)
     sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
     connection = OpenConnection(Connection("tcp", request, reply, 1), sockets, client, server="")
-    verdicts = Verdicts(before, after, Rewiring(before, after), [connection])
+    change = HostChange(before, after, loop=None)
+    verdicts = Verdicts(change, TakenAddresses(change.rewiring), [connection])
     assert bool(verdicts.doubtful) == is_doubtful
 
 

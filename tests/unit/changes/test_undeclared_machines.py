@@ -39,4 +39,4 @@ MESSAGE = "may cut connections of undeclared machines behind a next hop in netwo
 )
 def test_a_change_of_their_route_or_their_nat_is_announced(old, new, messages):
     change = HostChange(stored(SITE), stored(SITE.replace(old, new)), SimpleNamespace(host="hv1"))
-    assert [entry.message for entry in HOOKS.interruptions(change)] == messages
+    assert [entry.message for entry in HOOKS.cuts(change).interruptions] == messages

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from vswitchctl.changes.feature_hooks import HostChange, PlanHooks
+from vswitchctl.changes.feature_hooks import Cuts, HostChange, PlanHooks
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
@@ -36,8 +36,10 @@ MAX_LISTED: Final = 2_000
 class _Risks:
     """The interfaces and the routers whose connections a change may cut, on all hosts."""
 
-    def __init__(self, before: Stored, after: Stored | None) -> None:
-        self.rewiring = Rewiring(before, after)
+    def __init__(self, change: HostChange) -> None:
+        before = change.before
+        after = change.after
+        self.rewiring = change.rewiring
         self.tightened = _find_tightened(self.rewiring)
         # These interfaces lose their conntrack entries in the change.
         self.forgetful = set[str]()
@@ -121,10 +123,14 @@ def _only_allows_more(old: Sequence[Rule], new: Sequence[Rule]) -> bool:
     return kept == len(old)
 
 
-def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
-    risks = _Risks(change.before, change.after)
+def find_cuts(change: HostChange) -> Cuts:
+    risks = _Risks(change)
     if not risks:
-        return
+        return Cuts()
+    return Cuts(are_possible=True, interruptions=list(_list_interruptions(change, risks)))
+
+
+def _list_interruptions(change: HostChange, risks: _Risks) -> Iterator[InterruptionView]:
     yield from _untracked(change.before, risks)
     for network in risks.abandoned:
         yield InterruptionView(
@@ -168,7 +174,7 @@ def _open_connections_at_risk(change: HostChange, risks: _Risks) -> Iterator[Int
     except VswitchctlError as error:
         yield _unknown(f"may cut connections on host '{host}', which cannot list them: {error.message}", host)
         return
-    verdicts = Verdicts(change.before, change.after, risks.rewiring, list(connections))
+    verdicts = Verdicts(change, risks.taken, list(connections))
     cut = list(verdicts.cut.values())
     yield from _describe(risks.rewiring, cut[:MAX_LISTED], host, InterruptionKind.CONNECTIONS)
     if len(cut) > MAX_LISTED:
@@ -248,6 +254,4 @@ def _route(rewiring: Rewiring, connection: OpenConnection) -> str:
     return f"from {client} to {server}:{sockets.destination_port}{protocol}"
 
 
-HOOKS = PlanHooks(
-    interruptions=list_interruptions, may_cut=lambda change: bool(_Risks(change.before, change.after))
-)
+HOOKS = PlanHooks(cuts=find_cuts)

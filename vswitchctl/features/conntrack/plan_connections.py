@@ -11,6 +11,7 @@ from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
 
+from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
@@ -81,21 +82,21 @@ class Verdicts:
     """Sorts connections into those that are `cut`, those that are `doubtful`, and the rest."""
 
     def __init__(
-        self, before: Stored, after: Stored | None, rewiring: Rewiring, connections: Sequence[OpenConnection]
+        self, change: HostChange, taken: TakenAddresses, connections: Sequence[OpenConnection]
     ) -> None:
-        self._before = before
-        self._after = after
-        self._rewiring = rewiring
+        self._before = change.before
+        self._after = change.after
+        self._rewiring = change.rewiring
         self._keeps_zone_cache: dict[str, bool] = {}
         self.cut: dict[Sockets, OpenConnection] = {}
         self.doubtful: dict[Sockets, OpenConnection] = {}
-        abandoned = _abandoned_subnets(rewiring)
+        abandoned = _abandoned_subnets(change.rewiring)
         for connection in connections:
             if self._loses_end(connection) or self._loses_translation(connection):
                 self.cut.setdefault(connection.sockets, connection)
             elif abandoned and _has_undeclared_end_in(connection, abandoned):
                 self.doubtful[connection.sockets] = connection
-        self._check_peers(self._remaining(connections))
+        self._check_peers(self._remaining(connections), taken)
         self._check_rules(self._remaining(connections))
         self._check_paths(self._remaining(connections))
         # A connection that is certainly cut is no longer doubtful.
@@ -155,9 +156,8 @@ class Verdicts:
             )
         return self._keeps_zone_cache[user]
 
-    def _check_peers(self, connections: Sequence[OpenConnection]) -> None:
+    def _check_peers(self, connections: Sequence[OpenConnection], taken: TakenAddresses) -> None:
         """Find the connections whose packets no longer go to the peer, because its address is taken."""
-        taken = TakenAddresses(self._rewiring)
         for connection in connections:
             sockets = connection.sockets
             sides = (

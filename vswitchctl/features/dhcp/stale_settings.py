@@ -34,7 +34,7 @@ class _Loss(NamedTuple):
 def stale_settings(change: HostChange) -> Iterator[InterruptionView]:
     if change.after is None:
         return
-    rewiring = Rewiring(change.before, change.after)
+    rewiring = change.rewiring
     # An addition can lower an MTU too, by extending a network across a tunnel.
     if not rewiring.is_unchanged or not _keeps_mtus(rewiring):
         yield from _Comparison(rewiring).interruptions()
