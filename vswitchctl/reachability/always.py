@@ -10,7 +10,7 @@ path between two parties.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from itertools import chain, product
+from itertools import chain, product, tee
 from typing import NamedTuple
 
 from vswitchctl.model.document.assertions import Assertion, Selector
@@ -69,22 +69,35 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     if not senders or not receivers:
         empty_key = "from" if not senders else "to"
         return selects_nothing(empty_key)
+    return _check_sides(site, senders, receivers, wanted)
+
+
+def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side], wanted: Ranges) -> Outcome:
     is_checked = False
-    for sender in senders:
-        for receiver in receivers:
-            site.work.spend()
-            pair = find_pair(_all_members(sender), _all_members(receiver))
-            if pair is not None and not all(station.port.is_uplink for station in pair):
-                is_checked = True
-                broken = next(_failures(site, sender, receiver, wanted, pair), None)
-                if broken:
-                    return broken
+    doubts: list[Iterator[Outcome]] = []  # These are only calculated if nothing is broken.
+    for sender, receiver in product(senders, receivers):
+        site.work.spend()
+        pair = find_pair(_all_members(sender), _all_members(receiver))
+        if pair is None or all(station.port.is_uplink for station in pair):
+            continue
+        is_checked = True
+        boxes = _asserted_boxes(sender, receiver, wanted)
+        if not boxes:
+            return _without_common_version(pair)
+        for box in boxes:
+            courses, same_courses = tee(_list_courses(site, sender, receiver, box))
+            broken = next(_failures(site, sender, receiver, box, courses), None)
+            if broken:
+                return broken
+            if _is_outside(sender) != _is_outside(receiver):
+                is_internet = sender.is_internet or receiver.is_internet
+                doubts.append(_doubts(site, box, same_courses, is_internet=is_internet))
     if not is_checked:
         return NO_PAIR
     all_senders = chain.from_iterable(map(_all_members, senders))
     all_receivers = chain.from_iterable(map(_all_members, receivers))
     too_deep = check_depth(site, all_senders, all_receivers)
-    return too_deep or next(_doubts(site, senders, receivers, wanted), HOLDS)
+    return too_deep or next(chain.from_iterable(doubts), HOLDS)
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -94,27 +107,25 @@ def _up_to_controller(station: Station) -> Outcome:
     )
 
 
-def _doubts(
-    site: Site, senders: Sequence[_Side], receivers: Sequence[_Side], wanted: Ranges
-) -> Iterator[Outcome]:
-    """Yield the reasons why the outside may break an assertion that the model satisfies."""
-    for sender, receiver in product(senders, receivers):
-        if _is_outside(sender) == _is_outside(receiver):
-            continue
-        is_internet = sender.is_internet or receiver.is_internet
-        for box in _asserted_boxes(sender, receiver, wanted):
-            doubts: list[Doubt] = []
-            undoubted: list[Box] = []
-            for course in _list_courses(site, sender, receiver, box):
-                of_course = list(list_doubts(course, is_internet=is_internet))
-                doubts += of_course
-                undoubted += subtract(
-                    _arriving([course]), [doubt.connections for doubt in of_course], site.work
-                )
-            uncovered = subtract([box], undoubted, site.work)
-            for doubt in doubts:
-                if subtract(uncovered, [doubt.connections], site.work) != uncovered:
-                    yield doubt.outcome
+def _without_common_version(pair: tuple[Station, Station]) -> Outcome:
+    sending, receiving = pair
+    cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
+    summary = f"{sending.name} cannot reach {receiving.name}"
+    return Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
+
+
+def _doubts(site: Site, box: Box, courses: Iterable[Course], *, is_internet: bool) -> Iterator[Outcome]:
+    """Yield the reasons why the outside may break connections that the courses carry in the model."""
+    doubts: list[Doubt] = []
+    undoubted: list[Box] = []
+    for course in courses:
+        of_course = list(list_doubts(course, is_internet=is_internet))
+        doubts += of_course
+        undoubted += subtract(_arriving([course]), [doubt.connections for doubt in of_course], site.work)
+    uncovered = subtract([box], undoubted, site.work)
+    for doubt in doubts:
+        if subtract(uncovered, [doubt.connections], site.work) != uncovered:
+            yield doubt.outcome
 
 
 def _is_outside(side: _Side) -> bool:
@@ -217,25 +228,17 @@ def _asserted_boxes(sender: _Side, receiver: _Side, wanted: Ranges) -> list[Box]
 
 
 def _failures(
-    site: Site, sender: _Side, receiver: _Side, wanted: Ranges, pair: tuple[Station, Station]
+    site: Site, sender: _Side, receiver: _Side, box: Box, courses: Iterable[Course]
 ) -> Iterator[Outcome]:
-    """Yield an outcome for each part of the asserted connections that no certain way carries."""
-    boxes = _asserted_boxes(sender, receiver, wanted)
-    if not boxes:
-        sending, receiving = pair
-        cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
-        summary = f"{sending.name} cannot reach {receiving.name}"
-        yield Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
-    for box in boxes:
-        working = _arriving(_list_courses(site, sender, receiver, box))
-        for sources, targets, services in subtract([box], working, site.work):
-            failing_pair = find_pair(_members(sender, sources), _members(receiver, targets))
-            if failing_pair:
-                failing_sender, failing_receiver = failing_pair
-                source = choose_address(site.topology, failing_sender, sources)
-                target = choose_address(site.topology, failing_receiver, targets, source)
-                connection = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
-                yield _failure(site, sender, receiver, failing_pair, connection)
+    """Yield an outcome for each part of the asserted connections that none of the courses carries."""
+    for sources, targets, services in subtract([box], _arriving(courses), site.work):
+        failing_pair = find_pair(_members(sender, sources), _members(receiver, targets))
+        if failing_pair:
+            failing_sender, failing_receiver = failing_pair
+            source = choose_address(site.topology, failing_sender, sources)
+            target = choose_address(site.topology, failing_receiver, targets, source)
+            connection = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
+            yield _failure(site, sender, receiver, failing_pair, connection)
 
 
 def _list_courses(
