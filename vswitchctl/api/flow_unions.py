@@ -68,7 +68,7 @@ def flows_of_queries(
         may_overlap = any(query.port != first.port for query in queries)
         return Flows(islice(_distinct(views) if may_overlap else views, first.limit), None, missing)
 
-    # A page lists the flows of one query after those of the other.
+    # A page lists the flows query by query.
     page: list[FlowView] = []
     for number, part in zip(numbers, parts, strict=True):
         room = (first.limit or 0) - len(page)

@@ -42,7 +42,7 @@ _EVERYTHING: Final = frozenset({ip_network("0.0.0.0/0"), ip_network("::/0")})
 
 @dataclass(frozen=True)
 class KnownAddresses:
-    """What a tenant knows about the addresses of one topology.
+    """The addresses of one topology that a tenant may know.
 
     - `ranges` are known with all of their parts, and `written` only as they stand.
     - `foreign_rules` has the entity and the number of each own ACL rule whose peers depend on other tenants.

@@ -72,7 +72,7 @@ def _find_collisions(stored: Stored, others: list[Stored]) -> set[_Collision]:
 
 
 def _written_names(stored: Stored) -> Iterator[ResourceClaim]:
-    """Yield the claims whose names look generated, without those of exits, which really are."""
+    """Yield the claims whose names look generated, but not an exit's, which really are."""
     topology = stored.topology
     exits = set[str]()
     for host_exit in find_exits(topology):

@@ -10,13 +10,13 @@ from vswitchctl.model.views.health import FAULTS, Blockage, Health, HealthView
 
 
 class Fault(NamedTuple):
-    """What a check has found. A check that finds nothing wrong says so with a severity such as `Health.OK`.
+    """The result of a check. A check that finds nothing wrong says so with a severity such as `Health.OK`.
 
     - `doctor` shows the severity `down` as an error, and `degraded` or `unknown` as a warning.
     - `cause` identifies the problem, and `explained_by` lists the other causes that could have led to it.
     - `kind` and `name` identify a part of the network, such as an uplink. `HealthView` describes the fields
       from `host` to `blocks`.
-    - `area` and `check` are the labels in `doctor`. A part has those of its kind unless it sets them.
+    - `area` and `check` are the labels in `doctor`. By default, a part's kind determines them.
     """
 
     severity: Health

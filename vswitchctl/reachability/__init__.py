@@ -9,7 +9,7 @@ What is sent:
 - A `Ranges` is a set of addresses or of *services*, each of which is a protocol with a port or an ICMP type.
 - A `Box` has all packets from some sources to some targets with some services.
 
-What sends and receives it:
+Its senders and receivers:
 
 - A `Station` is an interface, the systems behind an uplink, or a *stand-in* for the VMs that could join a
   port group. Its `Port` has its port security, and its `Attachment` has its routes and links.

@@ -20,7 +20,7 @@ from vswitchctl.topology.graph.paths import wires
 
 
 class _Kind(NamedTuple):
-    """What the paths to a station depend on. The bridges know a declared address without a broadcast."""
+    """The facts that decide the paths to a station. A declared address is found without a broadcast."""
 
     network: str
     is_declared: bool

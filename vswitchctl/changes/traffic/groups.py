@@ -161,7 +161,7 @@ class Group:
         return own
 
     def users_of(self, ids: Ranges) -> Ranges:
-        """Return the IDs of stations among `ids`, or those of all stations if `ids` has only addresses."""
+        """Return the IDs of stations among `ids`, or of all stations if `ids` has only addresses."""
         return (ids & self.everyone) or self.everyone
 
     def list_stations(self, ids: Ranges) -> Iterator[Station]:

@@ -21,7 +21,7 @@ NON_IP: Final = Ranges.one(EVERY_SERVICE.edges[-1] + 1)
 
 
 class Path(NamedTuple):
-    """What distinguishes packets between the same endpoints.
+    """The properties in which packets between the same endpoints differ.
 
     - `nat_address` has the outside addresses of the receiver if `is_inbound`, and else those of the sender.
     - `inside_port` is the port to which a forward translates the packets, or 0.

@@ -35,7 +35,7 @@ class Doctor:
     def diagnose(
         self, parts: Sequence[Fault], detections: Iterable[Detection], *, only_errors: bool = False
     ) -> tuple[FindingView, ...]:
-        """Check the configuration of this host, and report the faults together with those of its `parts`.
+        """Check the configuration of this host, and report its faults together with the faulty `parts`.
 
         With `only_errors`, run only the continuous checks. Their warnings may then be wrong.
         """

@@ -36,7 +36,7 @@ class HealthSnapshot:
 
 
 class Needs(IntEnum):
-    """What must work for a check to run. Each value includes the previous ones."""
+    """The services that a check needs. Each value includes the previous ones."""
 
     HOST = 0
     DAEMON = 1

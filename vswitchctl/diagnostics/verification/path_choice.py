@@ -41,7 +41,7 @@ class PathChoice:
 
 def vary_single_paths(bridges: Collection[str]) -> Iterator[PathChoice]:
     """Yield endless choices of one path, which spread over the links and are the same in every run."""
-    random = Random(0)  # noqa: S311  # The hashes are no secret.
+    random = Random(0)  # noqa: S311  # The hashes are not secret.
     variants = []
     for _ in range(HASH_VARIANTS):
         variants.append({bridge: random.getrandbits(HASH_BITS) for bridge in sorted(bridges)})

@@ -1,1 +1,1 @@
-"""Decide what a host that is no member of the cluster may write to the database."""
+"""Decide what a host that is not a member of the cluster may write to the database."""

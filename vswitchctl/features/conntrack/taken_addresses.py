@@ -25,7 +25,7 @@ class TakenAddresses:
 
     - `routed_inside` has the new subnets of each network's router, which it no longer sends to a next hop.
     - `claimed` has the addresses that each network may now find inside the topology or at an exit's guard.
-    - `by_other_interface` has the destinations that each interface loses to another one of its namespace.
+    - `by_other_interface` has the destinations that each interface loses to a second one in its namespace.
     """
 
     def __init__(self, rewiring: Rewiring) -> None:

@@ -74,7 +74,7 @@ class _Drops(NamedTuple):
 class ExhaustedPorts:
     """Detects exhausted NAT ports by comparing drop counters between calls. The class is thread-safe.
 
-    A ping is also dropped if it merely collides with another one. The drops of such protocols therefore count
+    A ping is also dropped if two pings merely collide. The drops of such protocols therefore count
     only if `is_full` confirms that the router has no room for a connection.
     """
 

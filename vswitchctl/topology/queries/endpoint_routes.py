@@ -79,7 +79,7 @@ def choose_source_address(topology: Topology, end: str, destination: str) -> str
     """Return the address from which an endpoint sends to a destination, or '' if it has none.
 
     IPv4 prefers an address in the subnet of the next hop (inet_select_addr in net/ipv4/devinet.c), and IPv6
-    the one that shares the longest prefix with the destination (RFC 6724 section 5, rule 8).
+    the address that shares the longest prefix with the destination (RFC 6724 section 5, rule 8).
     """
     target = ip_address(destination)
     addresses = map(ip_interface, _sort_by_preference(topology, end, target.version))
@@ -154,7 +154,7 @@ def _likely_routes(
 
 def _advertised_routes(topology: Topology, node: Namespace) -> Iterator[EndpointRoute]:
     """Yield the IPv6 default route that router advertisements offer to each interface of a namespace."""
-    # Linux ignores router advertisements where it forwards packets, which a `tun` node does.
+    # Linux ignores router advertisements if it forwards packets, which a `tun` node does.
     if not has_own_namespace(node) or isinstance(node, Tun):
         return
     for name, interface in node.interfaces.items():
