@@ -98,7 +98,16 @@ def _build_links(detail: TopologyDetail, states: Mapping[str, EntityStatus]) -> 
         name = link_name(link)
         status, reason = _worst_status(states, (Section.LINKS.id(name),))
         a, b = (split_end(end).node for end in link.ends)
-        yield MapLink(topology=detail.document.name, name=name, a=a, b=b, status=status, reason=reason)
+        yield MapLink(
+            topology=detail.document.name,
+            name=name,
+            a=a,
+            b=b,
+            status=status,
+            reason=reason,
+            emulate=link.emulate.summary if link.emulate else "",
+            rate=link.emulate.bits_per_second if link.emulate else None,
+        )
 
 
 def _uplinks(topology: Topology) -> dict[str, Uplink]:

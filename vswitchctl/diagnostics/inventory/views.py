@@ -197,6 +197,7 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
             b=link.ends[1],
             kind=link_kind(topology, link, facts),
             cost=link.cost,
+            emulate=link.emulate.summary if link.emulate else "",
             devices=" ".join(devices[entity]),
             status=status,
             reason=reason,

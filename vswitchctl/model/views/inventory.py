@@ -179,6 +179,7 @@ class LinkView(OnHost):
     b: str
     kind: str
     cost: int
+    emulate: str = Field("", description="The values of the key `emulate`, as in 'rate 10mbit, delay 5ms'.")
     devices: str = ""
     status: Status
     reason: str = ""

@@ -59,6 +59,8 @@ class MapLink(View):
     b: str
     status: Status
     reason: str = ""
+    emulate: str = Field("", description="The values of the key `emulate`, as in 'rate 10mbit, delay 5ms'.")
+    rate: int | None = Field(None, description="The emulated rate of each direction in bit/s, if any.")
 
 
 class NetworkMap(View):
