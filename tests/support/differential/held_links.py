@@ -10,7 +10,7 @@ import httpx
 
 from tests.support.differential.changes import Version, list_changes
 from tests.support.differential.draft import Document
-from tests.support.differential.layout import Place, list_networks_before
+from tests.support.differential.layout import OFFICE, Place, list_networks_before
 from tests.support.differential.packets import Fate, Fates, Packet
 from tests.support.differential.tally import Tally
 
@@ -36,6 +36,7 @@ class WeakPoint:
     def __init__(self, failures: Document, link: Document, working: Version) -> None:
         self._name = name_link(link)
         self._working = working
+        self._omits_office = any(line.endswith("these networks: office") for line in failures["not_judged"])
         self._separated = set[frozenset[str]]()
         self._cut_off = set[tuple[str, str]]()
         for point in failures["weak_points"]:
@@ -49,6 +50,13 @@ class WeakPoint:
     def _is_separated(self, packet: Packet, fate: Fate) -> bool:
         return frozenset(map(_name_end, (packet.source, fate.receiver))) in self._separated
 
+    def _is_not_judged(self, packet: Packet, fate: Fate) -> bool:
+        """Check for a packet of the office that leaves by another uplink, if such packets are left out."""
+        ends = (packet.source, fate.receiver)
+        if not self._omits_office or all(end.namespace != OFFICE for end in ends):
+            return False
+        return all(end.is_outside for end in ends) or packet.destination != fate.receiver.address
+
     def _may_lose(self, packet: Packet, fate: Fate) -> bool:
         """Check for a separation, or for a lost exit that the packet may need."""
         ends = (packet.source, fate.receiver)
@@ -56,7 +64,7 @@ class WeakPoint:
         lost = {network for name, network in self._cut_off if name in map(_name_end, ends)}
         is_direct = not networks and packet.destination == fate.receiver.address
         needs_exit = bool(lost) and not (is_direct and ":" not in packet.destination)
-        return self._is_separated(packet, fate) or needs_exit
+        return self._is_separated(packet, fate) or needs_exit or self._is_not_judged(packet, fate)
 
     def list_waiting(self, fates: Fates) -> set[Place]:
         """Return the senders that lack an answer which should have survived."""

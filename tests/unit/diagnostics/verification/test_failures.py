@@ -194,6 +194,13 @@ def test_what_the_file_cannot_say_is_named() -> None:
     assert "your own controller" in line
 
 
+def test_the_machines_of_a_lan_that_a_router_takes_to_the_outside_are_named_as_not_judged() -> None:
+    words = "for the undeclared machines in these networks: web"
+    assert words not in "\n".join(find_weak_points(stored(SITE).topology).not_judged)
+    with_lan = SITE.replace("trunk: {wan: 100}", "trunk: {wan: 100, web: 101}")
+    assert words in "\n".join(find_weak_points(stored(with_lan).topology).not_judged)
+
+
 @pytest.mark.parametrize(
     ("old", "new", "failure"),
     [

@@ -14,6 +14,7 @@ from vswitchctl.reachability.stations import mentioned_vms, stand_ins
 from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
+from vswitchctl.topology.queries.routing import networks_of
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -42,6 +43,9 @@ def list_not_judged(topology: Topology, work: Work) -> Iterator[str]:
         "the traffic that these endpoints forward, or send through another endpoint": _list_forwarding(
             topology
         ),
+        "the routes to other uplinks for the undeclared machines in these networks": list(
+            _list_routed_lans(topology)
+        ),
         "the next hops that VMs provide after they join these networks": [
             station.port.network for station in stations if station.is_stand_in and station.port.hops
         ],
@@ -52,6 +56,14 @@ def list_not_judged(topology: Topology, work: Work) -> Iterator[str]:
     for subject, names in subjects.items():
         if names:
             yield f"{subject}: {list_some(list(dict.fromkeys(names)))}"
+
+
+def _list_routed_lans(topology: Topology) -> Iterator[str]:
+    """Yield the inside networks with an uplink, if their router has another network with an uplink."""
+    for router in topology.routers.values():
+        lans = [name for name in networks_of(router) if name in uplinks(topology)]
+        if len(lans) > 1:
+            yield from (name for name in lans if name != router.outside)
 
 
 def _list_forwarding(topology: Topology) -> list[str]:
