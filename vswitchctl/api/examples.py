@@ -42,6 +42,7 @@ from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.membership import Announcement, ConnectivityView
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
 from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.ping import PingPair, PingRequest, PingResult, PingView
 from vswitchctl.model.views.plan import (
     ChangeView,
     DeclaredChange,
@@ -249,6 +250,13 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         mac=MAC, addresses=("10.1.0.11/24",), acls=("web",), qos="gold",
         status=Status.IN_SYNC,
     ),
+    PingRequest(pairs=(PingPair(source="client1", to="web1"),), count=2),
+    PingView(topology="web", results=(
+        PingResult(
+            source="client1:eth0", to="web1:eth0", address="10.1.0.11", status="ok", first_reply_ms=1.204,
+            round_trips_ms=(0.081, 0.076),
+        ),
+    )),
     CaptureRequest(filter="tcp port 80", seconds=10),
     CaptureUpdate(
         id="Zk3v9QpX1sLr7TbW0yHn5cJd2mAe8uGo", endpoint="web/web1:eth0", hosts=("hv1",),

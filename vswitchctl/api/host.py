@@ -33,6 +33,7 @@ from vswitchctl.diagnostics.tracing.dns_names import look_up_here
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.traffic.views import TrafficService
+from vswitchctl.diagnostics.verification.ping_service import PingService
 from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.audit.service import AuditService
@@ -154,6 +155,7 @@ class Host:
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.captures = CaptureService(loop, store, local_store, peers)
+        self.pings = PingService(store, local_store, peers)
         # `outgoing` sends the connections of migrating VMs to their new hosts.
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)

@@ -33,7 +33,7 @@ TAGS: Final = {
     "groups": "The groups of endpoints or addresses that ACL rules refer to.",
     "qos": "QoS profiles, which define rate limits.",
     "flows": "OpenFlow flows, each with the object and the line of the topology file that produced the flow.",
-    "trace": "Trace the path of a packet, and find the rule that allows or drops the packet.",
+    "trace": "Trace the path of a packet, find the rule that allows or drops it, or send real pings.",
     "captures": "Capture the packets of a VM or namespace on any host.",
     "vms": "The VMs that libvirt manages.",
     "migrations": (

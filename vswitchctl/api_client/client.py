@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import quote
 
-from vswitchctl.api_client.transport import Transport, YamlFile
+from vswitchctl.api_client.transport import REPLY_TIMEOUT, Transport, YamlFile
 from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject, read_object
 from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.health import HealthView
     from vswitchctl.model.views.inventory import HostView, TopologyView
     from vswitchctl.model.views.operations import OperationView
+    from vswitchctl.model.views.ping import PingRequest, PingView
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
     from vswitchctl.model.views.topology_file import TopologyFileView
@@ -371,6 +372,15 @@ class Client(Transport):
                 has_result = progress.result is not None
             if not has_result:
                 raise self._disconnect_error()
+
+    def ping(self, request: PingRequest) -> PingView:
+        """Send real pings, and wait until each has got its reply or has timed out."""
+        from vswitchctl.model.views.ping import MAX_DURATION, PingView
+
+        headers = {"Content-Type": "application/json"}
+        content = request.model_dump_json().encode()
+        with self.call("POST", "/pings", {}, headers, content, REPLY_TIMEOUT + MAX_DURATION) as response:
+            return self._parse(response.content, PingView)
 
     def acls(self) -> tuple[AclRuleView, ...]:
         from vswitchctl.model.views.acls import AclRuleView

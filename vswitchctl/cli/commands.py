@@ -59,6 +59,7 @@ SECTIONS: Final = {
         "doctor": "doctor",
         "ui": "ui",
         "events": "events",
+        "ping": "ping",
         "capture": "capture",
         "top": "top",
         "acls": "acl_counters",

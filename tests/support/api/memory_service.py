@@ -59,6 +59,7 @@ from vswitchctl.model.views.links import LinkHoldView
 from vswitchctl.model.views.maintenance import MaintenanceView
 from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.ping import PingView
 from vswitchctl.model.views.plan import ChangeView, FlowCount, ImpactView, PlanView
 from vswitchctl.model.views.recovery import LivenessView, ReleaseView
 from vswitchctl.model.views.top import TopBy, TopView
@@ -242,6 +243,7 @@ class MemoryService(DeclaredService):
         )
         self.uplink_mtus = dict
         self.captures = MemoryCaptures()
+        self.pings = Capability(ping=lambda request, local_only: PingView(topology="shared", results=()))
         self.find_source_host = lambda _name: self.name
         self.remote_migrations = lambda _host: self.migration
         self.migration = Capability(

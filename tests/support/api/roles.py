@@ -113,6 +113,7 @@ TABLE = {
     "GET /topologies/{topology}/history/{generation}": Ask("/topologies/shared/history/1", V),
     "POST /topologies/{topology}:confirm": Ask("/topologies/none:confirm", O, 404),
     "POST /topologies/{topology}:rollback": Ask("/topologies/none:rollback?generation=1", O, 404),
+    "POST /pings": Ask("/pings", O, body={"pairs": [TRACE]}),
     "POST /captures/{endpoint}": Ask("/captures/shared/red1:eth0", O, body={}),
     "POST /captures:stop": Ask("/captures:stop", V, 204, body={"id": "secret"}),
     "GET /trace/live": Ask("/trace/live", V),

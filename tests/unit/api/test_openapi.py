@@ -77,6 +77,7 @@ OPERATIONS = {
     "list_flow_groups": "GET /flows/groups",
     "list_port_counters": "GET /flows/ports",
     "trace_packet": "POST /trace",
+    "send_pings": "POST /pings",
     "capture_packets": "POST /captures/{endpoint}",
     "stop_capture": "POST /captures:stop",
     "ask_switch": "POST /trace/switch",

@@ -48,6 +48,10 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "trace 10.1.0.9 10.2.0.9": "Trace a ping between two addresses.",
         "trace web1 --live": "Show the packets that are dropped.",
     },
+    "ping": {
+        "ping h1 h2": "Print three round-trip times.",
+        "ping --all": "Print a matrix of all pairs.",
+    },
     "capture": {
         "capture web1": "Print packets until you press Ctrl-C.",
         "capture web1 icmp --count 10": "Print ten ICMP packets.",

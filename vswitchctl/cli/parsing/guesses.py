@@ -97,7 +97,8 @@ ADVICE: Final = {
         "to apply a changed file, use: vswitchctl apply FILE. To load new settings, use: vswitchctl restart"
     ),
     **dict.fromkeys(("logs", "log", "monitor", "watch"), _LOGS),
-    **dict.fromkeys(("ping", "traceroute", "test"), _TRACE),
+    **dict.fromkeys(("traceroute", "test"), _TRACE),
+    "pingall": "use: vswitchctl ping --all",
     **dict.fromkeys(
         ("undo", "revert", "rollout"),
         "to undo a change, use vswitchctl history NAME and then vswitchctl rollback NAME",

@@ -6,19 +6,17 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES, vm_facts
-from vswitchctl.diagnostics.tracing.hosts import named_nodes
-from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
-from vswitchctl.errors import NotFound, UserError
+from vswitchctl.diagnostics.tracing.named_interfaces import named_interfaces
+from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
-from vswitchctl.model.identifiers import split_end, split_qualified_name
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
-from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Vm, links_of, may_move
+from vswitchctl.model.topology import Bridge, LinuxBridge, Vm, links_of, may_move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
-from vswitchctl.topology.similar_names import suggest_name
 
 
 @dataclass(frozen=True)
@@ -109,9 +107,7 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
 
 def _find_interface(intent: Intent, text: str) -> _FoundInterface:
     """Return the only interface that the user's text names."""
-    matches = vm_endpoints(intent, text) or _match_declared_interfaces(intent, text)
-    if not matches:
-        raise unknown_vm(intent, text) or _unknown_endpoint(intent, text)
+    matches = named_interfaces(intent, text)
     by_full_name = {f"{stored.topology.name}/{end}": _FoundInterface(stored, end) for stored, end in matches}
     choices = []
     for full_name, found in by_full_name.items():
@@ -123,34 +119,3 @@ def _find_interface(intent: Intent, text: str) -> _FoundInterface:
     if len(choices) > 1:
         raise UserError(f"'{text}' matches several interfaces", f"choose one of these: {', '.join(choices)}")
     return by_full_name[choices[0]]
-
-
-def _unknown_endpoint(intent: Intent, text: str) -> NotFound:
-    ends = set[str]()
-    for stored in intent.values():
-        ends.update(stored.topology.endpoints())
-    names = ends if ":" in text else {split_end(end).node for end in ends}
-    suggestion = suggest_name(text, names, "the endpoints are:")
-    return NotFound(
-        f"'{text}' is not the name of a VM, a namespace or one of their interfaces",
-        suggestion or "to list the interfaces, run: vswitchctl show interfaces",
-    )
-
-
-def _match_declared_interfaces(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return the interface that the text names, or all interfaces of the node that it names."""
-    name = split_qualified_name(text).name
-    matches = []
-    for stored, node in named_nodes(intent, text):
-        for end in _list_interfaces(stored, node):
-            if name in (node, end):
-                matches.append((stored, end))
-    return matches
-
-
-def _list_interfaces(stored: Stored, name: str) -> list[str]:
-    node = stored.topology.nodes[name]
-    if not isinstance(node, EndpointNode):
-        return []
-    nics = node.nics if isinstance(node, Vm) else ()
-    return [f"{name}:{interface}" for interface in dict.fromkeys((*nics, *node.interfaces))]

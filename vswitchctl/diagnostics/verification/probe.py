@@ -42,6 +42,8 @@ MIN_FRAME = 60
 """The shortest Ethernet frame has this many bytes, without its check sequence (IEEE 802.3 3.2.8)."""
 BROADCAST = b"\xff" * 6
 SOCKET_BUFFER_SIZE = 1 << 20
+MAX_BURST = 256
+"""A probe reads at most this many packets from a socket in one turn, so that a flood cannot hold it up."""
 
 _NONCE_OFFSET = 14
 _NAME_OFFSET = 26
@@ -163,7 +165,7 @@ class _Exchange:
 
 def receive_pending(sock: socket.socket) -> Iterator[tuple[bytes, tuple[Any, ...]]]:
     """Yield each packet that is waiting in the socket, together with the sender's address."""
-    while True:
+    for _ in range(MAX_BURST):
         try:
             yield sock.recvfrom(2048)
         except OSError as error:

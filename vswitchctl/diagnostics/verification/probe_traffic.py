@@ -1,7 +1,7 @@
 """Test reachability by sending real ICMP, UDP and TCP packets between endpoints.
 
 Several endpoints may have the same IP address. To tell them apart, each endpoint puts its name in its TCP and
-UDP replies, and records the pings that it receives.
+UDP replies, and records the pings that it receives. Both `verify --probe` and `ping` use this module.
 """
 
 from __future__ import annotations
@@ -13,14 +13,15 @@ import selectors
 import socket
 import struct
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.probe import (
     ARRIVAL_TIMEOUT,
+    MAX_BURST,
     RETRY_INTERVAL,
     SILENCE_TIMEOUT,
     TRANSIENT_ERRORS,
@@ -28,13 +29,13 @@ from vswitchctl.diagnostics.verification.probe import (
     receive_pending,
 )
 from vswitchctl.diagnostics.verification.reachability import Family, first_addresses
-from vswitchctl.drivers.netns import enter
+from vswitchctl.drivers.netns import enter, run_in_thread
 from vswitchctl.errors import UserError
 from vswitchctl.frames import echo_request
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP, UDP
-from vswitchctl.model.topology import Interface, Topology
+from vswitchctl.model.topology import Interface, Namespace, Topology
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, Traffic, source_ports
 
 IP_FREEBIND = 15
@@ -45,6 +46,11 @@ Without them, binding to a new IPv6 address fails for a few seconds. The values 
 linux/in6.h.
 """
 
+SO_TIMESTAMPNS = 35
+"""This option of asm-generic/socket.h gives each received packet its time of arrival (socket(7))."""
+
+_TIMESPEC = struct.Struct("ll")
+
 BACKLOG = 1024
 MAX_OPEN_FILES = 65536
 """The probe raises its limit of open files to this number, because each connection needs a socket."""
@@ -53,7 +59,8 @@ _HEADER = struct.Struct("!4s8sI")
 """The header of a probe payload: a magic value, a random ID of the test run, and a probe number."""
 _MAGIC = b"vswt"
 
-_ICMP_HEADER_SIZE = 8
+_ECHO_HEADER = struct.Struct("!B5xH")
+"""The type and the sequence number of an ICMP echo message (RFC 792)."""
 
 PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
 """The IP protocols that the reachability test supports."""
@@ -72,10 +79,15 @@ class ProbeReplies:
     """The result of each probe.
 
     `answered` has the endpoints that replied, and `unasked` has the reason why a probe could not be sent.
+
+    `round_trips` has the seconds until each reply to a ping, by its sequence number and whoever sent it.
+    `send_errors` has the last error of each ping that has never left its sender.
     """
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
+    round_trips: dict[ProbeRequest, dict[int, float]] = field(default_factory=dict)
+    send_errors: dict[ProbeRequest, OSError] = field(default_factory=dict)
 
 
 class _Service(NamedTuple):
@@ -130,7 +142,9 @@ def probe_traffic(
     """
     _raise_open_file_limit()
     with ExitStack() as stack:
-        exchange = _Exchange(topology, questions, absent, stack)
+        exchange = Exchange(topology, questions, absent, stack)
+        for error in exchange.missing.values():
+            raise error
         start = time.monotonic()
         while True:
             exchange.round(RETRY_INTERVAL)
@@ -144,6 +158,18 @@ def probe_traffic(
                 return observed
 
 
+def run_at_endpoint(topology: Topology, end: str, action: Callable[[], None]) -> None:
+    """Call the action in the network namespace that has an endpoint's device. Raises UserError."""
+    node = split_end(end).node
+
+    def enter_and_act() -> None:
+        if has_own_namespace(topology.nodes[node]):
+            enter(node)
+        action()
+
+    run_in_thread(enter_and_act)
+
+
 def _family(traffic: Traffic) -> Family:
     return 4 if traffic.version == 4 else 6
 
@@ -154,6 +180,15 @@ def _without_ipv4_header(packet: bytes) -> bytes:
     return packet[header_words * 4 :]
 
 
+def _receive_with_times(sock: socket.socket) -> Iterator[tuple[bytes, float]]:
+    """Yield each waiting packet with the time of its arrival, which a busy reader does not distort."""
+    with ignore_transient_errors():
+        for _ in range(MAX_BURST):
+            packet, [(_level, _type, timestamp)], *_ = sock.recvmsg(2048, socket.CMSG_SPACE(_TIMESPEC.size))
+            seconds, nanoseconds = _TIMESPEC.unpack(timestamp)
+            yield packet, seconds + nanoseconds / 1e9
+
+
 def _raise_open_file_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     limit = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
@@ -161,8 +196,11 @@ def _raise_open_file_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
 
-class _Exchange:
-    """The sockets of one probe run, and the replies that the sockets have received."""
+class Exchange:
+    """The sockets of one probe run, and the replies that the sockets have received.
+
+    `missing` has an error for each endpoint whose namespace or device does not exist. Its probes are unasked.
+    """
 
     def __init__(
         self,
@@ -172,7 +210,9 @@ class _Exchange:
         stack: ExitStack,
     ) -> None:
         self.replies = ProbeReplies()
+        self.missing: dict[str, UserError] = {}
         self._requests = list(questions)
+        self._numbers = {request: number for number, request in enumerate(self._requests)}
         self._nonce = secrets.token_bytes(8)
         self._echo_identifier = secrets.randbelow(1 << 16)
         self._source_ports = source_ports(topology)
@@ -180,7 +220,8 @@ class _Exchange:
         self._absent_targets = [
             {end for end in ends if split_end(end).node in absent} for ends in questions.values()
         ]
-        self._answered_pings: set[int] = set()
+        # The time at which a ping was first sent, by its probe number and its sequence number.
+        self._sent_at: dict[tuple[int, int], float] = {}
         # The key of these sockets is the endpoint and the IP version.
         self._ping_sockets: dict[tuple[str, int], socket.socket] = {}
         self._udp_sockets: dict[tuple[str, int], socket.socket] = {}
@@ -190,6 +231,9 @@ class _Exchange:
         targets = {end for ends in questions.values() for end in ends}
         self._reject_unsupported_requests()
         self._open_all_sockets(topology, targets, absent)
+        for request in self._requests:
+            if request.source in self.missing:
+                self.replies.unasked[request] = str(self.missing[request.source])
 
     def _reject_unsupported_requests(self) -> None:
         for request in self._requests:
@@ -203,15 +247,6 @@ class _Exchange:
     ) -> None:
         """Open the sockets of each local endpoint that sends or receives a probe."""
         endpoints = topology.endpoints()
-        by_node: dict[str, list[str]] = {}
-        for end in endpoints:
-            node = split_end(end).node
-            if (
-                has_own_namespace(topology.nodes[node])
-                and node not in absent
-                and (end in targets or any(request.source == end for request in self._requests))
-            ):
-                by_node.setdefault(node, []).append(end)
         services = sorted(
             {
                 _Service(_family(request.traffic), request.traffic.protocol, request.traffic.port)
@@ -221,14 +256,17 @@ class _Exchange:
         requests_by_source: dict[str, list[int]] = {}
         for number, request in enumerate(self._requests):
             requests_by_source.setdefault(request.source, []).append(number)
-        with ThreadPoolExecutor(1) as thread:
-            # Open the sockets in a temporary thread, so that the caller stays in its network namespace.
-            for node, ends in by_node.items():
-                thread.submit(enter, node).result()
-                for end in ends:
-                    factory = _SocketFactory(end, endpoints[end], self._stack)
-                    request_numbers = requests_by_source.get(end, [])
-                    thread.submit(self._open_sockets, factory, services, request_numbers).result()
+        for end, interface in endpoints.items():
+            node = split_end(end).node
+            has_sockets = isinstance(topology.nodes[node], Namespace) and node not in absent
+            if not has_sockets or (end not in targets and end not in requests_by_source):
+                continue
+            factory = _SocketFactory(end, interface, self._stack)
+            open_sockets = partial(self._open_sockets, factory, services, requests_by_source.get(end, []))
+            try:
+                run_at_endpoint(topology, end, open_sockets)
+            except UserError as error:
+                self.missing[end] = error
 
     def _open_sockets(
         self, factory: _SocketFactory, services: list[_Service], request_numbers: list[int]
@@ -238,13 +276,15 @@ class _Exchange:
         The calling thread must be in the endpoint's namespace.
         """
         end = factory.end
+        has_udp = any(service.protocol == UDP for service in services)
         for version in factory.addresses:
             sock = factory.raw(version)
             self._ping_sockets[end, version] = sock
             self._watch(sock, self._read_icmp, end, version)
-            udp = factory.bound(version, socket.SOCK_DGRAM, self._source_ports)
-            self._udp_sockets[end, version] = udp
-            self._watch(udp, self._read_udp_replies, end, version)
+            if has_udp:
+                udp = factory.bound(version, socket.SOCK_DGRAM, self._source_ports)
+                self._udp_sockets[end, version] = udp
+                self._watch(udp, self._read_udp_replies, end, version)
         for family, protocol, port in services:
             if family in factory.addresses and protocol in (TCP, UDP):
                 kind = socket.SOCK_STREAM if protocol == TCP else socket.SOCK_DGRAM
@@ -286,25 +326,42 @@ class _Exchange:
             if request not in self.replies.answered and request not in self.replies.unasked:
                 with ignore_transient_errors():
                     self._send(number, request)
-        end_of_round = time.monotonic() + seconds
-        while (remaining := end_of_round - time.monotonic()) > 0:
+        self.receive(seconds)
+
+    def receive(self, seconds: float, until: Callable[[], bool] = lambda: False) -> None:
+        """Handle incoming packets for the given time, or until the condition is true."""
+        deadline = time.monotonic() + seconds
+        while not until() and (remaining := deadline - time.monotonic()) > 0:
             for key, _ in self._selector.select(remaining):
                 handler, arguments = key.data
                 handler(key.fileobj, *arguments)
 
     def _send(self, number: int, request: ProbeRequest) -> None:
         traffic = request.traffic
-        data = _HEADER.pack(_MAGIC, self._nonce, number)
         if traffic.protocol == TCP:
             self._connect(number, request)
         elif traffic.protocol == UDP:
+            data = _HEADER.pack(_MAGIC, self._nonce, number)
             self._udp_sockets[request.source, traffic.version].sendto(data, (request.address, traffic.port))
         else:
-            sock = self._ping_sockets[request.source, traffic.version]
-            sequence = number & 0xFFFF  # The sequence number of a ping has 16 bits.
-            sock.sendto(
-                echo_request(traffic.version, self._echo_identifier, sequence, data), (request.address, 0)
-            )
+            self.ping(request, sequence=0)
+
+    def ping(self, request: ProbeRequest, sequence: int) -> None:
+        """Send an echo request. If a sequence number is repeated, its time counts from the first request."""
+        number = self._numbers[request]
+        version = request.traffic.version
+        data = _HEADER.pack(_MAGIC, self._nonce, number)
+        packet = echo_request(version, self._echo_identifier, sequence, data)
+        sock = self._ping_sockets[request.source, version]
+        now = time.time()  # The kernel uses this clock for the time of arrival.
+        try:
+            sock.sendto(packet, (request.address, 0))
+        except OSError as error:
+            if (number, 0) not in self._sent_at:
+                self.replies.send_errors[request] = error
+            return
+        self.replies.send_errors.pop(request, None)
+        self._sent_at.setdefault((number, sequence), now)
 
     def _connect(self, number: int, request: ProbeRequest) -> None:
         """Start the TCP handshake of a probe, unless it has already been started.
@@ -372,18 +429,21 @@ class _Exchange:
 
         The kernel itself replies to the requests.
         """
-        for packet, _ in receive_pending(sock):
+        for packet, arrived_at in _receive_with_times(sock):
             message = _without_ipv4_header(packet) if version == 4 else packet
-            payload = self._parse(message[_ICMP_HEADER_SIZE:])
+            payload = self._parse(message[_ECHO_HEADER.size :])
             if payload is None:
                 continue
             number = payload.request_number
-            icmp_type = message[0]
+            request = self._requests[number]
+            icmp_type, sequence = _ECHO_HEADER.unpack_from(message)
+            sent_at = self._sent_at.get((number, sequence))
             if icmp_type == ECHO[version]:
                 self._ping_receivers.setdefault(number, set()).add(end)
-            elif icmp_type == ECHO_REPLY[version] and self._requests[number].source == end:
-                self._answered_pings.add(number)
-            if number in self._answered_pings:
+            elif icmp_type == ECHO_REPLY[version] and request.source == end and sent_at is not None:
+                round_trips = self.replies.round_trips.setdefault(request, {})
+                round_trips.setdefault(sequence, max(0.0, arrived_at - sent_at))
+            if request in self.replies.round_trips:
                 # If no local endpoint has seen the ping, the reply comes from a target on another host.
                 for name in self._ping_receivers.get(number) or self._absent_targets[number]:
                     self._record_reply(number, name)
@@ -401,7 +461,7 @@ class _Exchange:
         magic, nonce, number = _HEADER.unpack_from(data)
         if magic != _MAGIC or nonce != self._nonce or number >= len(self._requests):
             return None
-        return _Payload(number, data[_HEADER.size :].decode())
+        return _Payload(number, data[_HEADER.size :].decode(errors="replace"))
 
 
 class _SocketFactory:
@@ -418,7 +478,9 @@ class _SocketFactory:
         self._stack = stack
 
     def raw(self, version: Family) -> socket.socket:
-        return self._bind_socket(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, port=0)
+        sock = self._bind_socket(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, port=0)
+        sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        return sock
 
     def bound(self, version: int, kind: socket.SocketKind, ports: range) -> socket.socket:
         """Return a socket that is bound to the endpoint's first address and to a free port in `ports`.

@@ -1,0 +1,132 @@
+"""Have each pair of a ping request sent by the host of its source."""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from pydantic import ValidationError
+
+from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS, Peers
+from vswitchctl.diagnostics.inventory.endpoints import node_hosts
+from vswitchctl.diagnostics.verification.ping import default_timeout, send_pings
+from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair, choose_pairs
+from vswitchctl.errors import Conflict, Forbidden, NotFound, Unreachable, VswitchctlError
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Namespace
+from vswitchctl.model.views.ping import MAX_DURATION, PingPair, PingRequest, PingResult, PingView
+from vswitchctl.runtime.time_scale import scaled
+
+MAX_RUNNING: Final = 4
+"""A daemon takes part in at most this many requests, which limits it to about 2,500 pings per second."""
+
+_PATH: Final = "/api/v1/pings"
+_REPLY_TIMEOUT: Final = MAX_DURATION + scaled(10.0)
+
+_Results = dict[ChosenPair, PingResult]
+
+
+class PingService:
+    """Sends pings. `site_store` has all topologies, and `local_store` has this host's topologies."""
+
+    def __init__(self, site_store: Database, local_store: Database, peers: Peers) -> None:
+        self._site_store = site_store
+        self._local_store = local_store
+        self._peers = peers
+        self._slots = threading.BoundedSemaphore(MAX_RUNNING)
+
+    def ping(self, request: PingRequest, *, local_only: bool = False) -> PingView:
+        """Return the result of each pair. A host that cannot be asked leaves its pairs unknown."""
+        if not self._slots.acquire(blocking=False):
+            raise Conflict(
+                f"host '{self._peers.host}' has reached the limit of {MAX_RUNNING} running pings",
+                "wait until one of them has ended",
+            )
+        try:
+            return self._ping(request, local_only)
+        finally:
+            self._slots.release()
+
+    def _ping(self, request: PingRequest, local_only: bool) -> PingView:
+        store = self._local_store if local_only else self._site_store
+        stored, pairs = choose_pairs(store.read(), request)
+        hosts = node_hosts(stored)
+        results: _Results = {}
+        pairs_by_host = defaultdict[str, list[ChosenPair]](list)
+        for pair in dict.fromkeys(pairs):
+            host = hosts.get(split_end(pair.source).node) or self._peers.host
+            if pair.obstacle:
+                results[pair] = pair.unknown(pair.obstacle)
+            elif local_only and host != self._peers.host:
+                results[pair] = pair.unknown(f"the source has moved to host '{host}'; try again")
+            else:
+                pairs_by_host[host].append(pair)
+
+        def ping_from(host: str) -> _Results:
+            if host == self._peers.host:
+                return self._ping_here(stored, pairs_by_host[host], request)
+            return self._ping_there(host, stored, pairs_by_host[host], request)
+
+        with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "ping") as threads:
+            for part in threads.map(ping_from, pairs_by_host):
+                results.update(part)
+        return PingView(topology=stored.topology.name, results=tuple(results[pair] for pair in pairs))
+
+    def _ping_here(self, stored: Stored, pairs: Sequence[ChosenPair], request: PingRequest) -> _Results:
+        topology = stored.topology
+        hosts = node_hosts(stored)
+        absent = set()
+        for name, node in topology.nodes.items():
+            is_here = hosts.get(name, "") in ("", self._peers.host)
+            if not (is_here and isinstance(node, Namespace)) or node.external:
+                absent.add(name)
+        return send_pings(
+            topology, pairs, absent, request.count, request.timeout or default_timeout(topology)
+        )
+
+    def _ping_there(
+        self, host: str, stored: Stored, pairs: Sequence[ChosenPair], request: PingRequest
+    ) -> _Results:
+        name = stored.topology.name
+        named = tuple(PingPair(source=f"{name}/{pair.source}", to=f"{name}/{pair.to}") for pair in pairs)
+        try:
+            results = self._ask(host, request.model_copy(update={"pairs": named}))
+        except VswitchctlError as error:
+            return {pair: pair.unknown(f"host '{host}' reported no pings: {error}") for pair in pairs}
+        return dict(zip(pairs, results, strict=True))
+
+    def _ask(self, host: str, request: PingRequest) -> tuple[PingResult, ...]:
+        """Let another host send pings, and check that it reports on exactly the pairs of the request."""
+        try:
+            with self._local_store.grant(GrantedRequest(self._peers.host, host, "POST", _PATH)) as secret:
+                peer_request = PeerRequest(
+                    _PATH,
+                    method="POST",
+                    headers={"content-type": "application/json", GRANT_HEADER: secret},
+                    content=request.model_dump_json().encode(),
+                    seconds=_REPLY_TIMEOUT,
+                )
+                reply = self._peers.ask(host, peer_request)
+            view = PingView.model_validate_json(b"".join(reply.lines()))
+        except Forbidden as error:
+            raise Forbidden(
+                "only a member of the database cluster may send pings from other hosts",
+                f"run the command on a member, or on host '{host}'",
+            ) from error
+        except NotFound as error:
+            raise NotFound(
+                error.message, "check that the host runs release 0.11.0 or later: vswitchctl show hosts"
+            ) from error
+        except ValidationError as error:
+            raise Unreachable("its daemon sent a malformed reply") from error
+        asked = [(pair.source, pair.to) for pair in request.pairs]
+        if asked != [(f"{view.topology}/{one.source}", f"{view.topology}/{one.to}") for one in view.results]:
+            raise Unreachable("its daemon replied about other endpoints")
+        return view.results
