@@ -187,26 +187,6 @@ def test_a_tenant_loses_no_packet_while_a_controller_comes_and_goes(stack: Stack
     assert sorted(replies) == list(range(1, len(replies) + 1))
 
 
-@pytest.mark.parametrize(
-    ("source", "options", "error"),
-    [
-        ("from ryu.app.wsgi import route", (), "needs ryu.app.wsgi"),
-        ("from ryu.app.wsgi import route", (), "remove the app's REST API"),
-        ("from ryu.app import simple_switch_13", (), "needs ryu.app.simple_switch_13"),
-        ("", (), "defines no subclass of RyuApp"),
-        (HUB, ("--listen", "tcp:192.0.2.1:6653"), "only on a loopback address"),
-        (HUB, ("--listen", "ssl:127.0.0.1:6653"), "--switch-ca"),
-    ],
-    ids=["wsgi", "wsgi-remedy", "sample", "empty", "tcp", "ssl"],
-)
-def test_an_app_that_cannot_run_gets_the_reason(
-    tmp_path: Path, source: str, options: tuple[str, ...], error: str
-) -> None:
-    with controller(tmp_path, {"app.py": source}, *options) as process:
-        assert process.wait() == 1
-    assert error in (tmp_path / "output").read_text()
-
-
 def test_only_an_administrator_sets_a_controller(stack: Stack, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"

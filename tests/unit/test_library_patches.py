@@ -19,17 +19,24 @@ PUBLIC_SETTINGS = {"os.environ"}
 ALLOWED_PATCHES = {
     "vswitchctl/drivers/ovsidl/poll.py": {"ovs.poller.SelectPoll"},  # select(2) fails above descriptor 1023.
     "vswitchctl/drivers/ovsidl/rows.py": {"ovs.db.idl.Row"},  # The original is too slow for 10,000 ports.
-    # Only the process of `app run` imports these two. os-ken lacks Ryu's names, and listens on all addresses.
+    # Only the process of `app run` imports these. docs/design/libraries.md has the reasons.
     "vswitchctl/app_runner/aliases.py": {
         "os_ken.base.app_manager.RyuApp",
         "os_ken.exception.RyuException",
         "sys.meta_path",
         "sys.modules",
     },
-    "vswitchctl/app_runner/manager.py": {
-        "os_ken.controller.ofp_handler.OFPHandler.start",
+    "vswitchctl/app_runner/loading.py": {
+        "os_ken.base.app_manager.require_app",
+        "os_ken.utils.import_module",
         "sys.modules",
         "sys.path",
+    },
+    "vswitchctl/app_runner/manager.py": {"os_ken.controller.ofp_handler.OFPHandler.start"},
+    "vswitchctl/app_runner/settings.py": {"os_ken.cfg.CONF", "os_ken.cfg.CONF.register_cli_opt"},
+    "vswitchctl/app_runner/shutdown.py": {
+        "os_ken.controller.controller.LOG.disabled",
+        "threading.excepthook",
     },
     # The command line runs a user's Python file as Python would, and restores these afterwards.
     "vswitchctl/topology/formats/python_source.py": {"sys.argv", "sys.modules", "sys.path"},

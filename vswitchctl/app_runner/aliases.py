@@ -9,9 +9,12 @@ from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec
 from types import ModuleType
+from typing import cast
 
 from os_ken import exception
 from os_ken.base import app_manager
+
+from vswitchctl.app_runner import supplied
 
 
 class _Aliases(MetaPathFinder, Loader):
@@ -21,10 +24,9 @@ class _Aliases(MetaPathFinder, Loader):
     def find_spec(self, name: str, path: Sequence[str] | None, *_: object) -> ModuleSpec | None:
         package, _dot, rest = name.partition(".")
         if name.rpartition(".")[0] == "os_ken.app":
-            # os-ken lacks Ryu's sample apps, on which many apps build, so they may lie beside the apps.
-            spec = PathFinder.find_spec(name, [*(path or ()), *self._folders])
+            spec = self._find_sample(name, path or ())
         elif package == "ryu":
-            spec = find_spec(_real_name(name)) and ModuleSpec(name, self)
+            spec = self._find_alias(name, f"os_ken{name.removeprefix('ryu')}")
         else:
             return None
         if spec is None:
@@ -32,20 +34,33 @@ class _Aliases(MetaPathFinder, Loader):
             raise MissingPart(f"ryu.{rest}")
         return spec
 
+    def _find_sample(self, name: str, path: Sequence[str]) -> ModuleSpec | None:
+        """Find a module of `ryu.app`. The user's file comes before ours, because it may have changes."""
+        last_name = name.rpartition(".")[2]
+        ours = self._find_alias(name, f"{supplied.__name__}.{last_name}")
+        if last_name in ("wsgi", "ws_topology"):  # Ryu's files need its own web server.
+            return ours
+        theirs = PathFinder.find_spec(name, [*path, *self._folders])
+        if theirs is None or theirs.origin is None:  # A mere folder of that name does not hide our module.
+            return ours or theirs
+        return theirs
+
+    def _find_alias(self, name: str, real_name: str) -> ModuleSpec | None:
+        if real_name in sys.modules or find_spec(real_name):
+            return ModuleSpec(name, self, loader_state=real_name)
+        return None
+
     def exec_module(self, module: ModuleType) -> None:
-        sys.modules[module.__name__] = import_module(_real_name(module.__name__))
+        real_name = cast(ModuleSpec, module.__spec__).loader_state
+        sys.modules[module.__name__] = import_module(real_name)
 
 
 class MissingPart(ImportError):
     """An app imports a module of Ryu that os-ken does not have. The argument is its name."""
 
 
-def _real_name(name: str) -> str:
-    return "os_ken" + name.removeprefix("ryu")
-
-
 def install(folders: Sequence[str]) -> None:
-    """Let apps import `ryu`. `folders` may hold sample apps of Ryu, such as simple_switch_13.py."""
+    """Let apps import `ryu`. `folders` may hold sample apps of Ryu, such as rest_router.py."""
     app_manager.RyuApp = app_manager.OSKenApp
     exception.RyuException = exception.OSKenException
     sys.meta_path.insert(0, _Aliases(folders))

@@ -4,19 +4,51 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 
 class Options(NamedTuple):
-    files: list[str]
+    apps: list[str]
+    """Files and names of modules."""
+    settings: list[list[str]]
+    """The options for oslo.config, each with its value."""
+    user_flags: str
+    samples: str
+    """The folder ryu/app of a checkout of Ryu."""
     listen: str
-    observe_links: bool
-    verbose: bool
     key_file: str
     cert_file: str
     ca_file: str
+
+
+def is_file_name(app: str) -> bool:
+    return app.endswith(".py") or "/" in app
+
+
+def split_arguments(words: list[str]) -> tuple[list[str], list[list[str]]]:
+    """Separate the apps from the options, which no app has registered yet.
+
+    The word after an option is its value, unless it is a Python file or a module of Ryu.
+    """
+    apps: list[str] = []
+    options: list[list[str]] = []
+    may_be_value = False
+    for word in words:
+        is_option = re.match(r"--?[A-Za-z]", word) is not None
+        if word.partition("=")[0] == "--app-lists":
+            apps += filter(None, word.partition("=")[2].split(","))
+            is_option = False
+        elif is_option:
+            options.append([word])
+        elif may_be_value and not word.endswith(".py") and not word.startswith(("ryu.", "os_ken.")):
+            options[-1].append(word)
+        else:
+            apps += word.split(",")
+        may_be_value = is_option and "=" not in word
+    return apps, options
 
 
 def default_address() -> str:

@@ -4,88 +4,65 @@ from __future__ import annotations
 
 import json
 import logging
-import signal
 import sys
-from importlib.util import module_from_spec, spec_from_file_location
-from pathlib import Path
+from typing import NoReturn
 
-from os_ken import cfg
 from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.ofp_handler import OFPHandler
-from os_ken.topology import switches
 
-from vswitchctl.app_runner import aliases
-from vswitchctl.app_runner.launch import Options
+from vswitchctl.app_runner import app_errors, shutdown, web_server
+from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
+from vswitchctl.app_runner.loading import Loader, load_apps
+from vswitchctl.app_runner.settings import Settings, read_tcp_address, start_logging
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
 
 LOG = logging.getLogger(__name__)
 
-_SERVICES = {"os_ken.topology.api": switches.__name__, "os_ken.app.ofctl.api": "os_ken.app.ofctl.service"}
-"""The app behind each API module. os-ken finds the importer on the stack, where the alias hides it."""
 
-
-def main(argument: str) -> None:
+def main(argument: str) -> NoReturn:
     options = Options(*json.loads(argument))
-    logging.basicConfig(level=logging.DEBUG if options.verbose else logging.INFO, format="%(message)s")
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # Any green thread could swallow a KeyboardInterrupt.
-    try:
-        _run(options)
-    except UserError as error:
-        sys.exit(f"error: {error}")
-
-
-def _run(options: Options) -> None:
-    cfg.CONF(["--observe-links"] if options.observe_links else [], project="os_ken", default_config_files=[])
     manager = AppManager.get_instance()
-    _load(manager, options)
+    failure = None
+    try:
+        shutdown.prepare()
+        _run(manager, options)
+    except KeyboardInterrupt:
+        pass
+    except UserError as error:
+        failure = f"error: {error}"
+    except Exception as error:  # noqa: BLE001 An app can raise anything.
+        failure = app_errors.describe(error)
+    finally:
+        closed = shutdown.close_apps(manager)
+    sys.exit(failure or (0 if closed else 1))
+
+
+def _run(manager: AppManager, options: Options) -> NoReturn:
+    settings = Settings(options.settings)
+    start_logging()
+    names = Loader(options).import_apps(manager)
+    settings.finish()
+    load_apps(manager, names)
+    options = options._replace(listen=_choose_address(options.listen))
+    web_socket = web_server.listen()
     listener = Listener(options)
     # The handler's own `start` would listen on TCP on all addresses.
     OFPHandler.start = OSKenApp.start
-    manager.instantiate_apps(**manager.create_contexts())
+    contexts = manager.create_contexts()
+    manager.instantiate_apps(**contexts)
+    web_server.serve(web_socket, contexts.values())
+    if options.listen.startswith("tcp:"):
+        LOG.warning("warning: %s", LOCAL_PORT_WARNING)
     LOG.info("waiting for the bridges that have the key 'controller: %s'", options.listen)
     listener.serve()
 
 
-def _remedy_for(missing_module: str) -> str:
-    if missing_module in ("ryu.app.wsgi", "ryu.app.ofctl_rest"):
-        return "remove the app's REST API. To read flows and counters, use the daemon's routes under /stats"
-    if missing_module.startswith("ryu.app."):
-        return "remove the import, or if it is a sample app of Ryu, put its file beside yours"
-    return "remove the import"
-
-
-def _load(manager: AppManager, options: Options) -> None:
-    folders = list(dict.fromkeys(str(Path(file).parent) for file in options.files))
-    sys.path += folders
-    aliases.install(folders)
-    names = []
-    for file in options.files:
-        try:
-            name = _import_file(Path(file))
-        except aliases.MissingPart as error:
-            raise UserError(
-                f"{file} needs {error}, a part of Ryu that os-ken does not have", _remedy_for(str(error))
-            ) from error
-        if manager.load_app(name) is None:
-            raise UserError(f"{file} defines no subclass of RyuApp", "give the file of an app")
-        names.append(name)
-    names += [service for api, service in _SERVICES.items() if api in sys.modules]
-    if options.observe_links:
-        names.append(switches.__name__)
-    manager.load_apps(list(dict.fromkeys([*names, OFPHandler.__module__])))
-
-
-def _import_file(file: Path) -> str:
-    """Import a file unless another app has done so, and return the name of its module."""
-    name = file.stem
-    while name in sys.modules:
-        if getattr(sys.modules[name], "__file__", None) == str(file):
-            return name
-        name += "_"
-    spec = spec_from_file_location(name, file)
-    if spec is None or spec.loader is None:
-        raise UserError(f"{file} is not a Python file", "give a file whose name ends with .py")
-    sys.modules[name] = module_from_spec(spec)
-    spec.loader.exec_module(sys.modules[name])
-    return name
+def _choose_address(listen: str) -> str:
+    tcp_address = read_tcp_address()
+    if listen and tcp_address not in (None, listen):
+        raise UserError(
+            f"--listen is {listen}, but Ryu's options name {tcp_address}", "give only one address"
+        )
+    return listen or tcp_address or default_address()

@@ -7,7 +7,6 @@ from typing import Annotated, Any
 
 import typer
 
-from vswitchctl.cli.common.output import note_line
 from vswitchctl.errors import UserError
 
 group = typer.Typer(help="Run your own OpenFlow controller.", no_args_is_help=True)
@@ -21,9 +20,14 @@ def _file_option(name: str, text: str) -> Any:
     return typer.Option(name, metavar="FILE", help=f"For an ssl: address, {text}.")
 
 
-@group.command()
+@group.command(context_settings={"ignore_unknown_options": True})
 def run(
-    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="The Python files of the apps.")],
+    files: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="APP...", help="The Python files of the apps, or modules such as ryu.app.ofctl_rest."
+        ),
+    ],
     listen: Annotated[
         str | None,
         typer.Option(
@@ -38,6 +42,28 @@ def run(
     observe_links: Annotated[
         bool, typer.Option("--observe-links", help="Discover the links between the bridges with LLDP.")
     ] = False,
+    wsapi_port: Annotated[
+        int | None,
+        typer.Option(
+            "--wsapi-port",
+            metavar="PORT",
+            min=1,
+            max=65535,
+            help="Serve the REST routes of the apps on this port of loopback, to every local user.",
+        ),
+    ] = None,
+    config_files: Annotated[
+        list[Path] | None,
+        typer.Option("--config-file", metavar="FILE", help="Read the options of the apps from this file."),
+    ] = None,
+    user_flags: Annotated[
+        Path | None,
+        typer.Option("--user-flags", metavar="FILE", help="Import this file first, which registers options."),
+    ] = None,
+    ryu_source: Annotated[
+        Path | None,
+        typer.Option("--ryu-source", metavar="DIR", help="Find Ryu's sample apps in this checkout of Ryu."),
+    ] = None,
     verbose: Annotated[bool, typer.Option("--verbose", help="Print debug messages too.")] = False,
     key: Annotated[str, _file_option("--key", "the controller's private key")] = "",
     certificate: Annotated[str, _file_option("--certificate", "the controller's certificate")] = "",
@@ -45,26 +71,64 @@ def run(
 ) -> None:
     """Run Ryu apps as the controller of the bridges that have the key 'controller'.
 
-    The apps run unchanged on os-ken until you stop the command. They need neither root nor the daemon.
+    The apps run on os-ken until you stop the command, and need neither root nor the daemon. You can also give
+    the options that they register, and those of ryu-manager for logging, such as --log-file.
     """
-    from vswitchctl.app_runner.launch import Options, become_manager, default_address
-    from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING, controller_address
+    from vswitchctl.app_runner.launch import Options, become_manager, split_arguments
 
-    for file in files:
-        if not file.is_file():
-            raise UserError(f"{file} is not a file", "give the path of the app's Python file")
+    apps, settings = split_arguments(files)
+    _check_apps(apps)
+    if user_flags is not None and not user_flags.is_file():
+        raise UserError(f"{user_flags} is not a file", "give --user-flags the path of a Python file")
+    settings += [[f"--config-file={file}"] for file in config_files or ()]
+    if wsapi_port is not None:
+        settings.append([f"--wsapi-port={wsapi_port}"])
+    if observe_links:
+        settings.append(["--observe-links"])
+    if verbose:
+        settings.append(["--verbose"])
+    tls_files = (key, certificate, switch_ca)
+    address = _check_address(listen, tls_files)
+    flags_file = str(user_flags.absolute()) if user_flags else ""
+    samples = str(_find_samples(ryu_source)) if ryu_source else ""
+    become_manager(Options(apps, settings, flags_file, samples, address, *tls_files))
+
+
+def _check_apps(apps: list[str]) -> None:
+    from vswitchctl.app_runner.launch import is_file_name
+
+    if not apps:
+        raise UserError("no app is given", "name its Python file, or put its module before the options")
+    for app in apps:
+        is_module = all(part.isidentifier() for part in app.split(".")) and not is_file_name(app)
+        if not is_module and not (is_file_name(app) and Path(app).is_file()):
+            raise UserError(
+                f"{app} is not a Python file",
+                "give the path of the app's file, or a module such as ryu.app.simple_switch_13",
+            )
+
+
+def _check_address(listen: str | None, tls_files: tuple[str, ...]) -> str:
+    """Return the normal form of the address for --listen, which is empty if the option is missing."""
+    from vswitchctl.model.document.controllers import controller_address
+
     try:
-        address = controller_address(default_address() if listen is None else listen)
+        address = "" if listen is None else controller_address(listen)
     except ValueError as error:
         raise UserError("the address for --listen is invalid", str(error)) from error
-    tls_files = (key, certificate, switch_ca)
     tls_files_fit = all(tls_files) if address.startswith("ssl:") else not any(tls_files)
     if not tls_files_fit:
         raise UserError(
             "an ssl: address and the options --key, --certificate and --switch-ca belong together",
             "give all of them, or none",
         )
-    if address.startswith("tcp:"):
-        note_line(f"warning: {LOCAL_PORT_WARNING}")
-    paths = [str(file.absolute()) for file in files]
-    become_manager(Options(paths, address, observe_links, verbose, *tls_files))
+    return address
+
+
+def _find_samples(checkout: Path) -> Path:
+    samples = checkout.absolute() / "ryu" / "app"
+    if not samples.is_dir():
+        raise UserError(
+            f"{checkout} has no folder ryu/app", "give --ryu-source the top folder of Ryu's source"
+        )
+    return samples

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.support import documents
+from tests.support.waiting import until
 
 GUIDE = "docs/how-to/run-an-openflow-app.md"
 HUB, PLUG_IN = (block.text for block in documents.blocks("python", GUIDE))
@@ -31,3 +33,14 @@ def controller(home: Path, sources: dict[str, str], *options: str) -> Iterator[s
         finally:
             process.kill()
             print((home / "output").read_text())
+
+
+def until_listening(home: Path) -> str:
+    """Wait until the apps of `controller` have started, and return what they have printed."""
+    until(lambda: "waiting for the bridges" in (home / "output").read_text(), "the apps have started", 60)
+    return (home / "output").read_text()
+
+
+def free_port() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return str(free.getsockname()[1])

@@ -1,0 +1,66 @@
+"""Describe an error of an app in terms of the app's own files."""
+
+from __future__ import annotations
+
+import importlib
+from itertools import dropwhile
+from pathlib import Path
+from traceback import FrameSummary, StackSummary, TracebackException, extract_tb
+
+import os_ken
+
+from vswitchctl.app_runner.aliases import MissingPart
+
+_RUNNER = (f"{Path(__file__).parent}/", "<frozen ", f"{Path(importlib.__file__).parent}/")
+_OS_KEN = f"{Path(os_ken.__file__).parent}/"
+
+_PYTHON_2_MODULES = {
+    "BaseHTTPServer", "ConfigParser", "Queue", "SimpleHTTPServer", "SocketServer", "StringIO", "Tkinter",
+    "__builtin__", "cPickle", "cStringIO", "commands", "httplib", "sets", "thread", "urllib2", "urlparse",
+    "xmlrpclib",
+}  # fmt: skip
+_CONVERT = "convert it to Python 3, for example with 2to3"
+
+
+def describe(error: Exception) -> str:
+    """Return one line for an error with a known remedy, and otherwise the traceback."""
+    if isinstance(error, SyntaxError) and error.filename and Path(error.filename).is_file():
+        place = f"{error.filename}, line {error.lineno}"
+        return f"error: {place}: {error.msg}; correct the line, or if the file is for Python 2, {_CONVERT}"
+    if isinstance(error, MissingPart):
+        return f"error: {_locate(error)}{_explain_missing_part(str(error))}"
+    if isinstance(error, ModuleNotFoundError) and error.name:
+        return f"error: {_locate(error)}{_explain_missing_module(error.name)}"
+    return format_traceback(error)
+
+
+def format_traceback(error: BaseException) -> str:
+    report = TracebackException.from_exception(error)
+    # An error without a frame of an app is ours or os-ken's, and keeps all its frames.
+    report.stack = StackSummary.from_list(_select_frames(report.stack) or report.stack)
+    return "".join(report.format()).rstrip()
+
+
+def _select_frames(frames: list[FrameSummary]) -> list[FrameSummary]:
+    foreign = [frame for frame in frames if not frame.filename.startswith(_RUNNER)]
+    return list(dropwhile(lambda frame: frame.filename.startswith(_OS_KEN), foreign))
+
+
+def _locate(error: Exception) -> str:
+    frames = _select_frames(extract_tb(error.__traceback__))
+    return f"{frames[-1].filename}, line {frames[-1].lineno}: " if frames else ""
+
+
+def _explain_missing_part(name: str) -> str:
+    if name.startswith("ryu.app."):
+        return f"cannot find {name}; if it is a sample app, name a checkout of Ryu with --ryu-source"
+    return f"{name} is a part of Ryu that os-ken does not have; remove the import, or run Ryu itself"
+
+
+def _explain_missing_module(name: str) -> str:
+    if name in _PYTHON_2_MODULES:
+        return f"the module {name} exists only in Python 2; {_CONVERT}"
+    return (
+        f"the module {name} is not installed; install its package with 'pip install --target DIR PACKAGE', "
+        "and set PYTHONPATH=DIR"
+    )
