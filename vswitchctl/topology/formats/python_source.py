@@ -26,7 +26,7 @@ from vswitchctl.topology.formats.networkx_io import load_networkx, plain
 from vswitchctl.topology.loading.marked_data import Place, Source, mark, shown
 from vswitchctl.topology.validate import assemble
 
-_MAKES_TOPOLOGY: Final = re.compile(rb"^topology\s*[=:]", re.MULTILINE)
+_MAKES_TOPOLOGY: Final = re.compile(rb"^[ \t]*topology\s*[=:]", re.MULTILINE)
 _BUILDS_MININET: Final = re.compile(rb"\bMininet\s*\(")
 
 

@@ -147,10 +147,15 @@ def _run(recording: Recording, host: Settings | None, down: set[str], words: lis
             pass
         case ["sudo", *rest]:
             _run(recording, host, down, rest)
+        case ["ip", "link", "set", "dev", *rest]:
+            _run(recording, host, down, ["ip", "link", "set", *rest])
         case ["ifconfig", device, "up"] | ["ip", "link", "set", device, "up"]:
             down.discard(device)
         case ["ifconfig", device, "down"] | ["ip", "link", "set", device, "down"]:
             down.add(device)
+        case ["ifconfig", device, *_, "up"] if host is not None:
+            host.run(words)
+            down.discard(device)
         case ["ovs-vsctl", "set", "bridge" | "Bridge", name, setting] if (
             name in recording.switches and setting.startswith("protocols=")
         ):

@@ -23,20 +23,14 @@ def start_topo(request: Request, names: Mapping[str, Any]) -> None:
     make_topo = _select("--topo", topo, _shapes() | own)
     make_switch = _select("--switch", request.switch or "default", switches | _table(names, "switches"))
     make_link = _select("--link", request.link or "tc", links | _table(names, "links"))
-    try:
-        net = mininet("net").Mininet(
-            topo=make_topo(),
-            switch=make_switch,
-            link=make_link,
-            controller=partial(node.RemoteController, ip=""),
-            ipBase=request.ipbase or "10.0.0.0/8",
-            autoSetMacs=request.mac,
-        )
-    except Exception as error:
-        raise UserError(
-            f"Mininet cannot build the Topo '{topo}': {type(error).__name__}: {error}",
-            "check the Topo and the options, and give its parameters as in '--topo tree,depth=2,fanout=3'",
-        ) from error
+    net = mininet("net").Mininet(
+        topo=make_topo(),
+        switch=make_switch,
+        link=make_link,
+        controller=partial(node.RemoteController, ip=""),
+        ipBase=request.ipbase or "10.0.0.0/8",
+        autoSetMacs=request.mac,
+    )
     net.start()
 
 

@@ -118,6 +118,7 @@ class Recorder:
             kind.connected = kind.attach = _returning(True)
         node.OVSBridge.connected = _returning(True)
         node.OVSSwitch.batchStartup = _returning(())
+        node.OVSSwitch.isOldOVS = _returning(False)
         node.OVSSwitch.vsctl = lambda switch, *words, **_: switch.cmd("ovs-vsctl", *words)
         node.Controller.isAvailable = node.OVSController.isAvailable = _returning("controller")
         node.Controller.checkListening = node.Controller.start = _returning(None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 import json
 import os
+import re
 import runpy
 import signal
 import sys
@@ -20,12 +21,15 @@ from vswitchctl.topology.formats.mininet_import.installed import find_mininet
 from vswitchctl.topology.formats.mininet_import.mn import start_topo
 from vswitchctl.topology.formats.mininet_import.recorder import Recorder
 from vswitchctl.topology.formats.mininet_import.recording import Recording, Request
-from vswitchctl.topology.formats.mininet_import.side_effects import record_side_effects
+from vswitchctl.topology.formats.mininet_import.side_effects import keep_earlier_files, record_programs
 from vswitchctl.topology.formats.mininet_import.snapshot import describe_network
 
 SECONDS_TO_BUILD: Final = 60
 SECONDS_AFTER_START: Final = 5
 MAX_SLEEPS: Final = 10_000
+
+_WRONG_ENCODING: Final = re.compile(r"unicode error|source code.* null bytes")
+_PYTHON_2_NAMES: Final = ("xrange", "raw_input", "unicode", "basestring", "long", "execfile")
 
 
 class Run:
@@ -54,14 +58,31 @@ class Run:
             self._refuse(error.message, error.remedy)
         if isinstance(error, SyntaxError):
             place = f"{error.filename or self._request.script}:{error.lineno or 1}"
-            remedy = "save it as UTF-8, and convert a script for Python 2 with 2to3"
-            self._refuse(f"{place}: the file is not valid Python 3: {error.msg}", remedy)
+            self._refuse(f"{place}: the file is not valid Python 3: {error.msg}", self._remedy(error))
         stack = traceback.extract_tb(error.__traceback__)
-        self._interrupt(stack, f"failed with {type(error).__name__}: {error}", _remedy(error))
+        self._interrupt(stack, f"failed with {type(error).__name__}: {error}", self._remedy(error))
+
+    def _remedy(self, error: BaseException) -> str:
+        if isinstance(error, TabError):
+            return "indent with spaces only, as 'expand -i' does"
+        if isinstance(error, SyntaxError | ValueError) and _WRONG_ENCODING.search(str(error)):
+            return "save it as UTF-8"
+        if isinstance(error, SyntaxError) or (isinstance(error, NameError) and error.name in _PYTHON_2_NAMES):
+            return "if it is for Python 2, convert it with 2to3"
+        if isinstance(error, ImportError):
+            return (
+                "install the module, or add its directory to PYTHONPATH. Forks of Mininet are not supported"
+            )
+        if self._uses_options:
+            return (
+                "check the Topo and the options, and give its parameters as in '--topo tree,depth=2,fanout=3'"
+            )
+        return "check that it runs under Mininet, and write its own arguments after '--'"
 
     def _prepare(self) -> None:
         find_mininet()
-        record_side_effects(self._recorder)
+        record_programs(self._recorder)
+        keep_earlier_files(self._recorder.recording)
         time.sleep = self._sleep
         builtins.input = self._input
         self._recorder.install()
@@ -116,6 +137,8 @@ class Run:
         script = self._request.script
         lines = [frame.lineno for frame in stack if frame.filename == script]
         place = f"{script}:{lines[-1]}" if lines else script
+        if not script:
+            self._refuse(f"the shape '{self._request.topo}' {event}", remedy)
         if not self._recorder.started:
             self._refuse(f"{place}: the script {event}", remedy)
         self._recorder.recording.omit(f"everything after {place}, where the script {event}")
@@ -127,7 +150,7 @@ class Run:
         if not self._uses_options and request != Request(request.script, request.arguments):
             self._refuse(
                 f"{request.script} builds its own network, so the options of mn would have no effect",
-                "leave out --topo, --switch, --link, --ipbase and --mac",
+                "leave them out, or choose a Topo of the file with --topo",
             )
         self._report(describe_network(self._recorder))
 
@@ -137,12 +160,6 @@ class Run:
     def _report(self, recording: Recording) -> NoReturn:
         os.write(self._result, json.dumps(asdict(recording)).encode())
         os._exit(0)
-
-
-def _remedy(error: BaseException) -> str:
-    if isinstance(error, ImportError):
-        return "install the module, or add its directory to PYTHONPATH. Forks of Mininet are not supported"
-    return "check that it runs under Mininet, and write its own arguments after '--'"
 
 
 if __name__ == "__main__":

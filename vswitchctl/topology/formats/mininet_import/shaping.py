@@ -15,7 +15,7 @@ def emulation(recording: Recording, a: Port, b: Port) -> dict[str, object]:
     """Return the value of `emulate` for a link, and list its other parameters as omitted."""
     link = f"{a.node}--{b.node}"
     if a.shaping != b.shaping:
-        recording.omit("the difference between the two directions of a link", link)
+        recording.omit("different parameters for the second end of a link", link)
     emulate: dict[str, object] = {}
     for name, value in (b.shaping | a.shaping).items():
         if name == "bw":

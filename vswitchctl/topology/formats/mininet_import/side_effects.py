@@ -6,13 +6,17 @@ import builtins
 import io
 import os
 import shlex
+import shutil
 import subprocess
 import sys
+import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
+from typing import IO, TYPE_CHECKING, Any, ClassVar, Final, Self
 
 if TYPE_CHECKING:
     from vswitchctl.topology.formats.mininet_import.recorder import Recorder
+    from vswitchctl.topology.formats.mininet_import.recording import Recording
 
 NO_PID: Final = 2**22 + 1
 """No process has this ID (see pid_max in proc(5))."""
@@ -32,7 +36,9 @@ class FinishedProcess:
         self.args = args
         is_text = any(map(options.get, ("text", "universal_newlines", "encoding", "errors")))
         self._output = "" if is_text else b""
-        self.stdin = self.stdout = self.stderr = Path(os.devnull).open("r+" if is_text else "r+b")  # noqa: SIM115
+        self.stdin = Path(os.devnull).open("w" if is_text else "wb")  # noqa: SIM115
+        self.stdout = _ended_pipe("r" if is_text else "rb")
+        self.stderr = _ended_pipe("r" if is_text else "rb")
 
     def communicate(self, *_: object, **__: object) -> tuple[object, object]:
         return self._output, self._output
@@ -46,15 +52,22 @@ class FinishedProcess:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.stdout.close()
+        pass
+
+
+def _ended_pipe(mode: str) -> IO[Any]:
+    """Return an output that reports POLLHUP, for which Mininet's `errRun` and `pmonitor` wait."""
+    reader, writer = os.pipe()
+    os.close(writer)
+    return os.fdopen(reader, mode)
 
 
 def command_text(command: object) -> str:
     return shlex.join(map(str, command)) if isinstance(command, list | tuple) else str(command)
 
 
-def record_side_effects(recorder: Recorder) -> None:
-    """Replace the functions that start programs or write files, before anything imports them by name."""
+def record_programs(recorder: Recorder) -> None:
+    """Replace the functions that start programs, before anything imports them by name."""
 
     class Popen(FinishedProcess):
         def __init__(self, args: object, *_: object, **options: object) -> None:
@@ -69,19 +82,39 @@ def record_side_effects(recorder: Recorder) -> None:
             recorder.recording.omit(f"a connection to {arguments[1]}")
             raise ConnectionRefusedError("the import opens no connections")
 
-    real_open = open
-
-    def open_file(file: Any, mode: str = "r", *arguments: Any, **options: Any) -> Any:
-        # An experiment would otherwise replace its earlier results with empty ones.
-        writes = not {"w", "a"}.isdisjoint(mode)
-        if writes and not isinstance(file, int) and Path(os.fsdecode(file)).is_file():
-            recorder.recording.omit(f"a change to the file {file}")
-            file = os.devnull
-        return real_open(file, mode, *arguments, **options)
-
     vars(subprocess).update(Popen=Popen)
     vars(os).update(system=lambda command: Popen(command).returncode)
     vars(os).update(getuid=lambda: 0, geteuid=lambda: 0)  # Mininet and many scripts insist on root.
+    sys.addaudithook(audit)
+
+
+def keep_earlier_files(recording: Recording) -> None:
+    """Keep an experiment from replacing its earlier results with empty ones."""
+    start = time.time()
+    real_open = open
+
+    def is_kept(file: Any) -> bool:
+        if isinstance(file, int):
+            return False
+        path = Path(os.fsdecode(file))
+        files = filter(Path.is_file, (path, *path.rglob("*")))
+        is_earlier = any(found.stat().st_mtime < start for found in files)
+        if is_earlier:
+            recording.omit(f"a change to {path}")
+        return is_earlier
+
+    def open_file(file: Any, mode: str = "r", *arguments: Any, **options: Any) -> Any:
+        writes = "w" in mode or "a" in mode
+        return real_open(os.devnull if writes and is_kept(file) else file, mode, *arguments, **options)
+
+    def sparing(delete: Callable[..., None]) -> Callable[..., None]:
+        def delete_if_new(path: Any, *arguments: Any, **options: Any) -> None:
+            if not is_kept(path):
+                delete(path, *arguments, **options)
+
+        return delete_if_new
+
     vars(builtins).update(open=open_file)
     vars(io).update(open=open_file)
-    sys.addaudithook(audit)
+    vars(os).update(remove=sparing(os.remove), unlink=sparing(os.unlink))
+    vars(shutil).update(rmtree=sparing(shutil.rmtree))

@@ -36,6 +36,8 @@ def _add_node(recorder: Recorder, node: Any) -> None:
         _omit_switch_settings(recording, node)
     elif node.inNamespace:
         recording.hosts.append(node.name)
+        if isinstance(node, mininet("nodelib").NAT):
+            recording.omit("the forwarding and the address translation of a NAT node", node.name)
     else:
         recording.omit("a node outside a namespace, such as one for NAT, and its links", node.name)
         recording.commands = [command for command in recording.commands if command.node != node.name]
