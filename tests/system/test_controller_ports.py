@@ -59,9 +59,12 @@ class Learning(RyuApp):
 
 
 def document(home: Path, *links: str) -> dict[str, Any]:
-    """Return a topology of the bridges y1, y2 and the namespaces k1, k2, ... in links such as 'k1 y1'."""
+    """Return a topology of the bridges y1, y2 and the namespaces k1, k2, ... in links such as 'k1 y1'.
+
+    In 'k1 y1 5', the link states its port number on y1.
+    """
     nodes: dict[str, Any] = {}
-    for name in " ".join(links).split():
+    for name in re.findall(r"[ky]\d", " ".join(links)):
         if name.startswith("y"):
             address = f"unix:{home}/.vswitchctl/app.sock"
             nodes[name] = {"kind": "bridge", "network": "lan", "controller": address, "dpid": int(name[1])}
@@ -73,8 +76,12 @@ def document(home: Path, *links: str) -> dict[str, Any]:
         "tenants": ["lab"],
         "networks": {"lan": {"subnets": ["10.0.0.0/24"]}},
         "nodes": nodes,
-        "links": [{"ends": re.sub(r"k\d", r"\g<0>:eth0", link).split()} for link in links],
+        "links": [_link(*re.sub(r"k\d", r"\g<0>:eth0", link).split()) for link in links],
     }
+
+
+def _link(peer: str, bridge: str, number: str = "") -> dict[str, Any]:
+    return {"ends": [peer, bridge], "ofports": {bridge: int(number)} if number else {}}
 
 
 def test_a_port_keeps_its_number_and_its_flows(stack: Stack, tmp_path: Path) -> None:
@@ -135,3 +142,9 @@ def test_a_port_keeps_its_number_and_its_flows(stack: Stack, tmp_path: Path) -> 
         until(lambda: stack.in_sync("y") and len(ports()) == 4, "the daemon has built the bridge again")
         assert ports() == {"k2": 2, "k3": 3, "k4": 4, "k7": 7}
         until_pinged("k3", "10.0.0.2", "the app's table of addresses fits the new bridge")
+
+        said = apply("k2 y1 3", "k3 y1 2", "k4 y1", "k8 y1 7", "k9 y1 65279")
+        assert "moves k2:eth0 from port 2 to 3" in said
+        assert "gets port 7 (k8:eth0), to which the controller's flows for an earlier port" in said
+        until(lambda: ports() == {"k2": 3, "k3": 2, "k4": 4, "k8": 7, "k9": 65279}, "the stated numbers hold")
+        until_pinged("k9", "10.0.0.8", "the ports with stated numbers carry packets")

@@ -31,7 +31,7 @@ def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
             owner,
             datapath_type(node, builder.facts),
             listens=listens,
-            controller=switch_target(node.controller or ""),
+            controller=switch_target(node.controller or "", node.protocols),
             dpid=node.dpid or 0,
         )
     elif isinstance(node, LinuxBridge):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.declared.difference import Declaration, declared_changes
+from vswitchctl.changes.declared.port_numbers import with_port_numbers
 from vswitchctl.changes.declared.unmatched_names import unmatched_names
 from vswitchctl.changes.redundancy import detour_warnings, redundancy_warnings
 from vswitchctl.changes.traffic.default_deny import default_deny_warnings
@@ -43,7 +44,7 @@ def with_declared_plan(view: PlanView, old: Stored | None, new: Stored) -> PlanV
 
 
 def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[DeclaredPlan, TrafficSummary]:
-    changes = declared_changes(_declaration(old), _declaration(new))
+    changes = with_port_numbers(declared_changes(_declaration(old), _declaration(new)), new)
     unmatched = () if new is None else tuple(unmatched_names(new))
     if all(change.cosmetic for change in changes):
         no_traffic = TrafficSummary([], [], is_complete=True)

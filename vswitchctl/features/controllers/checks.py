@@ -35,6 +35,11 @@ def check_keys(subject: Subject) -> Iterator[Issue]:
         if node.switch is not None:
             message = "a bridge on a remote switch cannot have a controller of its own"
             yield Issue((*path, "controller"), message, "remove the key, or use a local bridge")
+        if node.protocols and node.controller.startswith("ssl:"):
+            message = "vswitchctl cannot choose the OpenFlow versions inside a connection with TLS"
+            yield Issue(
+                (*path, "protocols"), message, "remove the key, and set the versions in the controller"
+            )
         if node.dpid is not None and dpids.setdefault(node.dpid, name) != name:
             message = f"bridge '{dpids[node.dpid]}' already has the datapath ID {node.dpid}"
             yield Issue((*path, "dpid"), message, "choose another number")

@@ -2,26 +2,62 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import errno
+import os
+from collections.abc import Iterator, Mapping
 from functools import partial
+from pathlib import Path
+from typing import Any, Final
 
 from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.drivers.ovsdb.select import as_list, select
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.controllers.relay import error_file
+from vswitchctl.model.document.controllers import UNIX
 from vswitchctl.model.faults import Fault
+from vswitchctl.model.topology import Bridge
 from vswitchctl.model.views.health import Health
+from vswitchctl.settings import Settings
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
-
-def _connected_bridges(remote: str) -> set[str]:
-    columns = {"Bridge": ("name", "controller"), "Controller": ("_uuid", "is_connected")}
-    rows = select(remote, "Open_vSwitch", columns, PROBE_TIMEOUT)
-    connected = {row["_uuid"] for row in rows["Controller"] if row["is_connected"]}
-    return {row["name"] for row in rows["Bridge"] if connected.intersection(as_list(row["controller"]))}
+_NOT_LISTENING: Final = ("", os.strerror(errno.ECONNREFUSED), os.strerror(errno.ENOENT))
 
 
-def _remedy(controller: str, host: str) -> str:
+def _connection_errors(settings: Settings) -> dict[str, str | None]:
+    """Map each bridge with a controller to None if it is connected, and otherwise to the error or to ''."""
+    columns = {"Bridge": ("name", "controller"), "Controller": ("_uuid", "target", "is_connected", "status")}
+    rows = select(settings.ovs_remote, "Open_vSwitch", columns, PROBE_TIMEOUT)
+    controllers = {row["_uuid"]: row for row in rows["Controller"]}
+    errors = {}
+    for bridge in rows["Bridge"]:
+        for uuid in as_list(bridge["controller"]):
+            controller = controllers[uuid]
+            errors[bridge["name"]] = None if controller["is_connected"] else _last_error(settings, controller)
+    return errors
+
+
+def _last_error(settings: Settings, controller: Mapping[str, Any]) -> str:
+    """Prefer the error of a relay, because Open vSwitch sees only that the relay closes the connection."""
+    socket_name = Path(controller["target"].removeprefix(UNIX)).name
+    try:
+        relay_error = error_file(settings.run_dir, socket_name).read_text()
+    except OSError:
+        relay_error = ""
+    return relay_error or str(controller["status"].get("last_error", ""))
+
+
+def _remedy(bridge: Bridge, host: str, error: str) -> str:
+    controller = bridge.controller or ""
+    if error == os.strerror(errno.EACCES):
+        return (
+            f"Open vSwitch on host {host} may not open this address, because of its user or of SELinux. "
+            "Let the controller listen on tcp:127.0.0.1:6653, and write that address in the key 'controller'"
+        )
+    if bridge.protocols and error not in _NOT_LISTENING:
+        return (
+            f"Check that the controller speaks {' or '.join(bridge.protocols)}, or change the key 'protocols'"
+        )
     if controller.startswith("ssl:"):
         return f"Start the controller, and give Open vSwitch on host {host} a certificate: ovs-vsctl set-ssl"
     command = f"vswitchctl app run --listen {controller} APP.py"
@@ -33,7 +69,7 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
     if not bridges:
         return
     try:
-        connected = _connected_bridges(sources.settings().ovs_remote)
+        errors = _connection_errors(sources.settings())
     except Unreachable:  # The health of Open vSwitch reports this.
         return
     for stored in snapshot.topologies:
@@ -42,15 +78,17 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
                 continue
             owner = bridges[name].owner
             view = partial(Fault, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
-            if name in connected:
+            error = errors.get(name, "")
+            if error is None:
                 reason = f"the controller {node.controller} decides what its bridges forward"
                 yield view(severity=Health.UNCHECKED, reason=reason)
                 continue
+            quoted_error = f" ({error})" if error else ""
             yield view(
                 severity=Health.DEGRADED,
-                reason=f"bridge {name} is not connected to its controller {node.controller}, so it forwards "
-                "only what its present flows allow",
-                remedy=_remedy(node.controller or "", snapshot.host),
+                reason=f"bridge {name} is not connected to its controller {node.controller}{quoted_error}, "
+                "so it forwards only what its present flows allow",
+                remedy=_remedy(node, snapshot.host, error),
                 source=stored.source(owner.entity),
                 cause=f"controller:{snapshot.host}:{node.controller}",
             )

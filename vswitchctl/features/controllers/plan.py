@@ -87,11 +87,14 @@ def _warn_of_added_ports(topology: Topology, stored: Stored) -> Iterator[Warning
         if bridge not in old_peers:
             continue
         added = set(peers).difference(old_peers[bridge])
-        returning = added.intersection(stored.port_numbers.get(bridge, {}))
-        new = added - returning
+        former = stored.port_numbers.get(bridge, {})
+        returning = {peer for peer in added if former.get(peer) == numbers[bridge][peer]}
+        inheriting = {peer for peer in added - returning if numbers[bridge][peer] in former.values()}
+        new = added - returning - inheriting
         for group, text in (
             (new, "gets {}, to which the controller's flows for other ports do not apply"),
             (returning, "gets back {}, to which any flows that the controller has kept apply again"),
+            (inheriting, "gets {}, to which the controller's flows for an earlier port of that number apply"),
         ):
             if group:
                 message = f"bridge '{bridge}' {text.format(_list_ports(group, numbers[bridge]))}"
@@ -107,6 +110,7 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
     if change.after is not None:
         yield from _list_handovers(change.before.topology, change.after.topology)
         yield from _list_removed_ports(change.before, change.after.topology)
+        yield from _list_renumbered_ports(change.before, change.after.topology)
 
 
 def _list_removed_ports(before: Stored, topology: Topology) -> Iterator[InterruptionView]:
@@ -120,6 +124,24 @@ def _list_removed_ports(before: Stored, topology: Topology) -> Iterator[Interrup
                 entity=Section.NODES.id(bridge),
                 message=f"removes {_list_ports(removed, numbers[bridge])} from bridge '{bridge}', so what "
                 "the controller's flows send there is lost until it replaces them",
+            )
+
+
+def _list_renumbered_ports(before: Stored, topology: Topology) -> Iterator[InterruptionView]:
+    old_peers = linked_peers(before.topology)
+    old = allocate_port_numbers(before.topology, before.port_numbers)
+    new = allocate_port_numbers(topology, before.port_numbers)
+    for bridge, peers in linked_peers(topology).items():
+        moves = []
+        for peer in sorted(set(peers).intersection(old_peers.get(bridge, ()))):
+            if old[bridge][peer] != new[bridge][peer]:
+                moves.append(f"{peer} from port {old[bridge][peer]} to {new[bridge][peer]}")
+        if moves:
+            yield InterruptionView(
+                kind=InterruptionKind.RECREATED,
+                entity=Section.NODES.id(bridge),
+                message=f"moves {list_some(moves)} on bridge '{bridge}', so the controller's flows for these "
+                "ports are wrong until it replaces them",
             )
 
 

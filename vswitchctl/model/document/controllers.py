@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Collection
 from typing import Final, Literal
 
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
@@ -13,7 +14,7 @@ OpenFlowVersion = Literal["OpenFlow10", "OpenFlow11", "OpenFlow12", "OpenFlow13"
 UNIX: Final = "unix:"
 
 LINK_PATTERN: Final = "vswitchctl-*.controller"
-"""The names of the symbolic links to the sockets of controllers, in the run directory of Open vSwitch."""
+"""The names of the sockets that lead to controllers, in the run directory of Open vSwitch."""
 
 LOCAL_PORT_WARNING: Final = "any local user could take this TCP port, and thereby control the bridge"
 
@@ -37,15 +38,14 @@ def controller_address(text: str) -> str:
     return str(server)
 
 
-def socket_link(address: str) -> str:
-    """Return the name of the link through which Open vSwitch reaches a controller's Unix socket.
+def switch_target(address: str, protocols: Collection[str] = ()) -> str:
+    """Return the value of Controller:target for a controller (ovs-vswitchd.conf.db(5)).
 
-    Open vSwitch connects only to sockets in its own run directory (bridge_configure_remotes in
-    vswitchd/bridge.c), where a controller without root cannot create one.
+    Open vSwitch connects only to Unix sockets in its own run directory (bridge_configure_remotes in
+    vswitchd/bridge.c), where a controller without root cannot create one. The daemon therefore puts a link
+    there, or a relay that offers only `protocols`. Other versions give another name, and so a new connection.
     """
-    return LINK_PATTERN.replace("*", hashlib.blake2b(address.encode(), digest_size=8).hexdigest())
-
-
-def switch_target(address: str) -> str:
-    """Return the value of Controller:target for a controller (ovs-vswitchd.conf.db(5))."""
-    return UNIX + socket_link(address) if address.startswith(UNIX) else address
+    if not protocols and not address.startswith(UNIX):
+        return address
+    destination = " ".join([address, *sorted(set(protocols))])
+    return UNIX + LINK_PATTERN.replace("*", hashlib.blake2b(destination.encode(), digest_size=8).hexdigest())

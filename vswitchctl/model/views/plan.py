@@ -66,8 +66,8 @@ class DeclaredChange(View):
     context: str = Field(
         "",
         description=(
-            "The unchanged settings of an ACL rule. This field is used when the plan modifies other "
-            "settings of the rule."
+            "The unchanged settings of a changed ACL rule, or the port numbers that a new link gets on "
+            "bridges with a controller."
         ),
     )
     cosmetic: bool = Field(

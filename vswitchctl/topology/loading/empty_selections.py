@@ -87,6 +87,12 @@ def _entry_issues(path: Path, entry: Entry) -> Iterator[Issue]:
             "the value is empty, so the port is open on all addresses of the default route's device",
             "write an address of the host, or omit the key if you mean all of these",
         )
+    elif section == "nodes" and _is_written_empty(entry, "protocols"):
+        yield Issue(
+            (*path, "protocols"),
+            "the value is empty, so the bridge offers all OpenFlow versions",
+            "list versions such as OpenFlow13, or omit the key if you mean all of them",
+        )
     elif section == "nodes" and _inherits_despite_trunk(entry) and not _is_dump(entry, Uplink):
         yield Issue(
             (*path, "trunk"),

@@ -1,7 +1,7 @@
 """Number the ports of the bridges that belong to a user's controller.
 
 The controller's flows name ports by number, and vswitchctl cannot rewrite them. A number therefore stays with
-the peer at the other end of the link, even while the link is removed.
+the peer at the other end of the link, even while the link is removed. Only the key `ofports` moves it.
 """
 
 from __future__ import annotations
@@ -37,17 +37,32 @@ def linked_peers(topology: Topology) -> dict[str, list[str]]:
 def allocate_port_numbers(topology: Topology, kept: PortNumbers) -> PortNumbers:
     """Add a number for each new link to the numbers in `kept`. Raises Conflict if a bridge has none left."""
     numbers = {}
-    for bridge, peers in linked_peers(topology).items():
-        numbers[bridge] = _number_peers(bridge, peers, kept.get(bridge, {}))
+    peers_by_bridge = linked_peers(topology)
+    stated = _stated_numbers(topology) if peers_by_bridge else {}
+    for bridge, peers in peers_by_bridge.items():
+        numbers[bridge] = _number_peers(bridge, peers, kept.get(bridge, {}), stated.get(bridge, {}))
     # Reuse the old mapping if it is unchanged, because caches compare it by identity.
     return kept if numbers == kept else numbers
 
 
-def _number_peers(bridge: str, peers: Sequence[str], kept: Mapping[str, int]) -> dict[str, int]:
+def _stated_numbers(topology: Topology) -> dict[str, dict[str, int]]:
+    stated: dict[str, dict[str, int]] = {}
+    for link in topology.links:
+        for bridge, peer in link.ways:
+            if bridge in link.ofports:
+                stated.setdefault(bridge, {})[peer] = link.ofports[bridge]
+    return stated
+
+
+def _number_peers(
+    bridge: str, peers: Sequence[str], kept: Mapping[str, int], stated: Mapping[str, int]
+) -> dict[str, int]:
     """Count on from the newest number, so that a forgotten one returns only after all others were used."""
-    numbers = dict(kept)
-    used = set(kept.values())
-    newest = next(reversed(numbers.values()), 0)
+    taken = set(stated.values())
+    unstated = {peer: number for peer, number in kept.items() if peer not in stated and number not in taken}
+    numbers = {**stated, **unstated}
+    used = set(numbers.values())
+    newest = min(next(reversed(unstated.values()), 0), LAST_NUMBER + 1)
     candidates = chain(range(newest + 1, LAST_NUMBER + 1), range(1, newest))
     free = (number for number in candidates if number not in used)
     for peer in peers:

@@ -56,6 +56,8 @@ def test_controlled_bridges_may_form_a_loop() -> None:
         ("nodes: {s2: {network: null}}", "must name"),
         ("nodes: {s2: {network: lna}}", "unknown network"),
         ("nodes: {s2: {dpid: 1}}", "already has the datapath ID"),
+        ("nodes: {br0: {protocols: OpenFlow13}}", "only a bridge with the key 'controller'"),
+        ("nodes: {s2: {protocols: OpenFlow13, controller: 'ssl:192.0.2.1:6653'}}", "a connection with TLS"),
         ("nodes: {br0: {dpid: 2}}", "only a bridge with the key 'controller'"),
         ("nodes: {s2: {controller: 'tcp:192.0.2.1:6653'}}", "only on a loopback address"),
         ("nodes: {s2: {controller: ''}}", "unix:/PATH"),

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+from itertools import combinations
+from random import Random
 
+import networkx as nx
 import pytest
 
+from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.errors import Conflict
 from vswitchctl.features.controllers.plan import warn_of_change
@@ -15,20 +19,23 @@ from vswitchctl.intent.topologies.row_decoding import numbers_only, to_stored
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology import load_text
+from vswitchctl.topology import from_networkx, load_text
 from vswitchctl.topology.queries import controller_ports
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers
 
 
 def linked(*links: str) -> Topology:
-    """Return bridges with links such as 'ab', which joins the bridges a and b."""
+    """Return bridges with links such as 'ab', which joins the bridges a and b, or 'ab5' for port 5 of a."""
     bridge = {"kind": "bridge", "network": "lan", "controller": "unix:/run/app.sock"}
     document = {
         "name": "sdn",
         "tenants": ["lab"],
         "networks": {"lan": {}},
-        "nodes": {name: bridge for link in links for name in link},
-        "links": [{"ends": list(link)} for link in links],
+        "nodes": {name: bridge for link in links for name in link[:2]},
+        "links": [
+            {"ends": list(link[:2]), "ofports": {link[0]: int(link[2:])} if link[2:] else {}}
+            for link in links
+        ],
     }
     topology = load_text(json.dumps(document)).topology
     assert topology is not None
@@ -47,6 +54,33 @@ def test_a_number_stays_with_its_peer() -> None:
     assert numbers_after("ac ab", "ad ba ac") == {"c": 1, "b": 2, "d": 3}
     assert numbers_after("ab ac", "ab", "ad ab", "ac ad") == {"b": 1, "c": 2, "d": 3}
     assert numbers_after("ab ac", "bc", "ac ab") == {"c": 1, "b": 2}
+
+
+def test_a_stated_number_prevails_and_stays() -> None:
+    assert numbers_after("ab ac65279 ad2 ae") == {"b": 1, "c": 65279, "d": 2, "e": 3}
+    assert numbers_after("ab ac", "ab2 ac1") == {"b": 2, "c": 1}
+    assert numbers_after("ab ac ad", "ab ac ad2") == {"b": 1, "c": 3, "d": 2}
+    assert numbers_after("ab ac", "ab", "ab ad2", "ab ac ad2") == {"b": 1, "c": 3, "d": 2}
+    assert numbers_after("ab7", "ab ac") == {"b": 7, "c": 8}
+    assert numbers_after("ab40000", "ab ac") == {"b": 40000, "c": 1}
+
+
+def test_a_plan_shows_the_numbers_that_the_file_does_not_state() -> None:
+    topology = linked("ab", "ac7")
+    stored = Stored(topology, 1, {"lan": 1}, port_numbers=allocate_port_numbers(topology, {}))
+    contexts = [change.context for change in declared_plan(None, stored).changes if change.kind == "link"]
+    assert contexts == ["port 1 of a, port 1 of b", "port 1 of c"]
+
+
+@pytest.mark.parametrize("kind", [nx.Graph, nx.MultiGraph])
+@pytest.mark.parametrize("seed", range(5))
+def test_a_graph_numbers_its_ports_in_the_order_of_its_edges(kind: type, seed: int) -> None:
+    links = ["".join(pair) for pair in combinations("abcde", 2)]
+    Random(seed).shuffle(links)
+    graph = kind(name="sdn", tenants=["lab"], networks={"lan": {}})
+    graph.add_nodes_from("abcde", kind="bridge", network="lan", controller="unix:/run/app.sock")
+    graph.add_edges_from(map(tuple, links))
+    assert allocate_port_numbers(from_networkx(graph), {}) == allocate_port_numbers(linked(*links), {})
 
 
 def test_a_forgotten_number_is_the_last_to_be_reused(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,6 +16,7 @@ from vswitchctl.topology.formats.foreign_attributes import (
     is_topology_attribute,
 )
 from vswitchctl.topology.formats.graph_import.conversion import convert
+from vswitchctl.topology.formats.graph_import.edge_order import edges_as_added
 from vswitchctl.topology.formats.graph_import.hosts import has_host_role
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import topology_data
@@ -80,10 +81,19 @@ def _attributed(graph: nx.Graph, source: Source) -> AttributedGraph:
             message = f"two vertices would get the name {shown(identifier)}"
             source.error(0, ("nodes", identifier), message, "rename one of them with networkx.relabel_nodes")
         vertices.put(identifier, mark(data, place), place)
-    edges = [Edge(_identifier(a), _identifier(b), mark(data, place)) for a, b, data in graph.edges(data=True)]
+    edges = []
+    for a, b, data in edges_as_added(graph, _numbered_bridges(graph)):
+        edges.append(Edge(_identifier(a), _identifier(b), mark(data, place)))
     return AttributedGraph(
         attributes, vertices, edges, directed=graph.is_directed(), multigraph=graph.is_multigraph()
     )
+
+
+def _numbered_bridges(graph: nx.Graph) -> list[Hashable]:
+    """Return the vertices with a controller, whose ports are numbered in the order of their links."""
+    defaults = graph.graph.get("node_default")
+    default = defaults.get("controller") if isinstance(defaults, dict) else None
+    return [vertex for vertex, data in graph.nodes(data=True) if data.get("controller", default)]
 
 
 def _identifier(vertex: Hashable) -> str:
