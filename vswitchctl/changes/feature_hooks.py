@@ -42,6 +42,8 @@ class HostCheck:
     ovs: ObservedOvs
     read_qdiscs: Callable[[], Mapping[str, str]]
     """Return the type of the egress qdisc that is configured on each network device."""
+    read_has_netem: Callable[[], bool]
+    """Check whether the kernel can delay and lose packets."""
     read_speeds: Callable[[Collection[str]], Mapping[str, int]]
     """Return the link speeds of the given devices, in bit/s."""
     read_ovs_version: Callable[[], str]

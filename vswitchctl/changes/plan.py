@@ -392,6 +392,7 @@ class Planner:
             facts=facts,
             ovs=ovs,
             read_qdiscs=live_reads.track(devices.qdiscs),
+            read_has_netem=live_reads.track(devices.has_netem),
             read_speeds=live_reads.track(devices.speeds),
             read_ovs_version=lambda: self._loop.ovs.version,
             read_max_meters=partial(self._read_max_meter_id, ovs, live_reads),

@@ -9,6 +9,7 @@ from typing import NamedTuple, cast
 from vswitchctl.compiler.cache import Items
 from vswitchctl.compiler.host_subnets import SUBNET_REMEDY, find_subnet_conflict
 from vswitchctl.compiler.wiring_builder import TapLink, WiringBuilder, datapath_type
+from vswitchctl.compiler.wiring_emulation import with_emulation
 from vswitchctl.compiler.wiring_uplinks import add_uplink
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name
@@ -61,7 +62,7 @@ def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
         and is_managed_bridge(second)
         and datapath_type(first, facts) == datapath_type(second, facts)
     )
-    return "patch" if same_datapath else "veth"
+    return "patch" if same_datapath and link.may_be_patch else "veth"
 
 
 class _NamespaceLink(NamedTuple):
@@ -98,7 +99,7 @@ def add_links(builder: WiringBuilder, items: Items) -> None:
             _add_link(builder, link)
             continue
         veth_name, veth, bridge_and_end, port_key, port = devices
-        builder.netlink.veths[veth_name] = veth
+        builder.netlink.veths[veth_name] = with_emulation(veth, builder.topology, link)
         builder.ovs.ports[port_key] = port
         builder.ports[bridge_and_end] = port_key
 
@@ -230,7 +231,7 @@ def _add_patch(builder: WiringBuilder, link: Link, owner: Owner) -> None:
 def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
     ends = [_veth_end(builder, end, peer, link.number) for end, peer in link.ways]
     first, second = sorted(ends, key=lambda end: (end.namespace, end.name))
-    builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
+    builder.netlink.veths[owner.text] = with_emulation(VethSpec(owner, first, second), builder.topology, link)
     for end, peer in link.ways:
         if isinstance(builder.topology.nodes.get(end), Bridge):
             name = builder.device_name(end, peer, link.number)

@@ -19,7 +19,7 @@ KNOWN_KEYS: Final = {
     "group": "members addresses",
     "host-port": _NODE_KEYS,
     "interface": _NIC_KEYS,
-    "link": "kind cost number",
+    "link": "kind cost number emulate",
     "namespace": f"{_NODE_KEYS} external",
     "network": "tenant subnets range reserved vni mac_ageing storm libvirt",
     "port forward": "to affinity",

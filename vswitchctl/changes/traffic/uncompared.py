@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from vswitchctl.changes.declared.difference import COSMETIC_KEYS
 from vswitchctl.changes.declared.values import format_fields
@@ -10,6 +12,8 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.reachability.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
+
+_TOTAL_LOSS: Final = re.compile(r"\b0*100(\.0*)?%")
 
 
 def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterator[str]:
@@ -24,10 +28,18 @@ def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterato
         is_way_out = change.kind == "route" and "through_host" in keys
         if change.kind in UNKNOWN_NEIGHBOURS or is_route_of_node or is_way_out:
             yield f"{change.kind} {change.name}"
+        elif _has_total_loss(change):
+            yield f"the loss of 100% of link {change.name}"
         elif change.action == "change" or is_new_nic:
             yield from _unknown_keys(change.kind, change.name, keys)
         elif change.action == "add" and Section.NODES.has(change.entity):
             yield from _unknown_keys_of_interfaces(change.name, new)
+
+
+def _has_total_loss(change: DeclaredChange) -> bool:
+    """Check whether a link begins or ceases to lose every packet, while the model takes it for working."""
+    fields = (field for field in change.fields if field.key.startswith("emulate"))
+    return change.kind == "link" and any(_TOTAL_LOSS.search(f"{field.old} {field.new}") for field in fields)
 
 
 def _unknown_keys_of_interfaces(name: str, topology: Topology) -> Iterator[str]:

@@ -46,9 +46,10 @@ REPLY_TIMEOUT = scaled(10.0)
 """A request fails if the kernel does not reply within this many seconds."""
 
 DEVICE_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
-# The root namespace subscribes to ROOT_EVENTS, and every other namespace to EVENTS.
-ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
 EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
+# The root namespace subscribes to ROOT_EVENTS, and every other namespace to NAMESPACE_EVENTS.
+ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
+NAMESPACE_EVENTS = EVENTS | rtnl.RTMGRP_TC
 
 
 def _open_socket(groups: int, protocol: int) -> socket.socket:
@@ -102,15 +103,15 @@ class Channel:
         OSError.
         """
         setns(descriptor)
-        return cls(EVENTS)
+        return cls(NAMESPACE_EVENTS)
 
     def subscribe(self) -> None:
-        """Subscribe to the netlink events for the namespace's links, addresses and routes.
+        """Subscribe to the netlink events for the namespace's links, addresses, routes and qdiscs.
 
         Earlier events are not delivered, so read the state of the namespace after this call.
         """
         (port, _) = self.events.getsockname()
-        self.events.bind((port, EVENTS))
+        self.events.bind((port, NAMESPACE_EVENTS))
 
     def filter_dumps(self) -> None:
         """Let the kernel select the entries of a dump by the header of the request, which saves time."""

@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 LOAD_WORD = 0x20
 LOAD_HALF = 0x28
 LOAD_BYTE = 0x30
+LOAD_WORD_AFTER_X = 0x40
+LOAD_HALF_AFTER_X = 0x48
 LOAD_BYTE_AFTER_X = 0x50
 SET_X = 0x01
 COPY_A_TO_X = 0x07
@@ -72,6 +74,11 @@ def assemble(lines: Iterable[Line]) -> bytes:
         otherwise = labels[instruction.otherwise] - following if instruction.otherwise else 0
         program += _SOCK_FILTER.pack(instruction.opcode, then, otherwise, instruction.operand)
     return program
+
+
+def disassemble(program: bytes) -> list[tuple[int, int]]:
+    """Return the opcode and the operand of each instruction."""
+    return [(opcode, operand) for opcode, _, _, operand in _SOCK_FILTER.iter_unpack(program)]
 
 
 def attach(target: socket.socket, program: bytes) -> None:

@@ -14,7 +14,7 @@ from itertools import chain
 
 from pyroute2.netlink import rtnl
 
-from vswitchctl.drivers.netlink import kernel
+from vswitchctl.drivers.netlink import kernel, shaping
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.device_usage import device_uses
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
@@ -264,6 +264,10 @@ class NetlinkDriver:
             qdiscs = root_qdiscs(self._host.channels[ROOT])
             return {links[index].name: kind for index, kind in qdiscs.items() if index in links}
 
+    def has_netem(self) -> bool:
+        """Check whether the kernel can delay and lose packets. Raises ApplyError."""
+        return shaping.has_netem()
+
     def speeds(self, names: Collection[str]) -> dict[str, int]:
         """Return the link speed in bit/s of each named device that reports a speed."""
         return link_speeds(names)
@@ -324,9 +328,15 @@ class NetlinkDriver:
         def handle_event(kind: int, body: bytes) -> None:
             if name == ROOT:
                 self._forget_changed_filters(kind, body)
-            if name in self._dirty or kind in FILTER_EVENTS:
+            if name in self._dirty:
                 return
-            if contents is not None and not is_relevant_event(contents, kind, body):
+            if kind in shaping.SHAPING_EVENTS:
+                index = None if contents is None else shaping.changed_device(body, contents.shapings)
+                if index is not None and name == ROOT:
+                    changed_links.add(index)
+                elif index is not None:
+                    self._mark_dirty(name)
+            elif contents is not None and not is_relevant_event(contents, kind, body):
                 if name == ROOT and not self._root_changed_quietly:
                     self._root_changed_quietly = outdates_cache(contents, kind, body)
             elif name == ROOT and kind in LINK_EVENTS:

@@ -117,7 +117,7 @@ def delete_qdisc(index: int, kind: str) -> bytes:
 
 def set_filter(index: int, program: bytes) -> bytes:
     """Return the request that adds vswitchctl's tc filter or atomically replaces its BPF program."""
-    return _set_program(index, program, attribute(TCA_BPF_FLAGS, _DIRECT_ACTION))
+    return set_program(index, program, attribute(TCA_BPF_FLAGS, _DIRECT_ACTION))
 
 
 def set_kind(index: int, kind: IngressFilter) -> bytes:
@@ -133,13 +133,14 @@ def _set_redirect(index: int, kind: Redirect) -> bytes:
     parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, TCA_EGRESS_REDIR, kind.ifindex))
     action = attribute(TCA_ACT_KIND, b"mirred\0") + attribute(TCA_ACT_OPTIONS | NLA_F_NESTED, parameters)
     actions = attribute(FIRST_ACTION | NLA_F_NESTED, action)
-    return _set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
+    return set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
 
 
-def _set_program(index: int, program: bytes, verdict_attribute: bytes) -> bytes:
+def set_program(index: int, program: bytes, verdict_attribute: bytes, hook: int = INGRESS_HOOK) -> bytes:
+    """Return the request that adds or replaces vswitchctl's filter on a hook, or on a qdisc with classes."""
     length = struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES)
     options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + verdict_attribute
-    body = _filter(index) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
+    body = _filter(index, hook) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
     return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
 
 
@@ -168,6 +169,15 @@ def has_program(channel: Channel, index: int, program: bytes) -> bool:
     return any(_our_program(_our_options(body)) == program for body in _dump(channel, index, INGRESS_HOOK))
 
 
+def read_programs(channel: Channel, index: int, hook: int) -> list[bytes]:
+    """Return the BPF program of each filter on a hook, which is empty for the filter of another program.
+
+    Raises ApplyError.
+    """
+    filters = (body for body in _dump(channel, index, hook) if _handle_of(body) != 0)
+    return [_our_options(body).get(TCA_BPF_OPS, b"") for body in filters]
+
+
 def has_egress_filters(channel: Channel, index: int) -> bool:
     """Return whether the device's clsact qdisc has egress filters. Raises ApplyError."""
     return bool(_dump(channel, index, EGRESS_HOOK))
@@ -183,8 +193,8 @@ def _qdisc(index: int, kind: str) -> bytes:
     return QDISC.pack(0, index, QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(TCA_KIND, kind.encode() + b"\0")
 
 
-def _filter(index: int) -> bytes:
-    return QDISC.pack(0, index, HANDLE, INGRESS_HOOK, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
+def _filter(index: int, hook: int = INGRESS_HOOK) -> bytes:
+    return QDISC.pack(0, index, HANDLE, hook, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
 
 
 def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:

@@ -12,6 +12,7 @@ from vswitchctl.drivers.netlink.message import EXIT, LO_INDEX
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, parse_alias
+from vswitchctl.model.state.shaping import Shaping
 from vswitchctl.runtime.differences import replaced_keys
 
 _DUMP_IDS = count()
@@ -23,6 +24,7 @@ class Contents:
 
     - `addresses` has the IP addresses that vswitchctl added, by ifindex.
     - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
+    - `shapings` has the emulation of each veth interface that has one, by ifindex.
     - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
     - `dump_id` is new after each netlink dump, which reads the whole namespace. A copy in which only the
       devices of VMs were read again has the same ID.
@@ -36,6 +38,7 @@ class Contents:
     addresses: Mapping[int, frozenset[str]] = field(default_factory=dict)
     routes: frozenset[RouteSpec] = frozenset()
     unchecksummed: frozenset[int] = frozenset()
+    shapings: Mapping[int, Shaping] = field(default_factory=dict)
     nsid: int | None = None
     by_index: dict[int, Link] = field(default_factory=dict)
     forwarding: bool = False
@@ -77,6 +80,7 @@ class Contents:
             addresses=self.addresses.get(link.index, frozenset()) if is_endpoint else frozenset(),
             tx_checksum=link.index not in self.unchecksummed,
             is_exit=link.group == EXIT,
+            emulate=self.shapings.get(link.index),
         )
 
 

@@ -105,6 +105,7 @@ class Link:
     - `peer_nsid` is the ID of the peer's namespace, or None if both interfaces share a namespace.
     - `stp` and `multicast_snooping` apply only to bridges.
     - `promiscuous` is true if a program or a switch receives all frames of the device.
+    - `qdisc` is the kind of the root qdisc. A change causes a tc event, and no event of the device.
     - `tun` holds the settings of a TUN device, and is None for a TAP device.
     - `owner` is the object that the alias of a veth interface or bridge names, such as the node 'nodes/web1'.
     - `marked` is the same, but also for a TUN or TAP device.
@@ -124,6 +125,7 @@ class Link:
     stp: bool = False
     multicast_snooping: bool = False
     promiscuous: bool = False
+    qdisc: str = ""
     tun: Tun | None = None
     owner: Owner | None = field(init=False, compare=False)
     marked: Owner | None = field(init=False, compare=False)
@@ -195,6 +197,7 @@ def parse_link(body: bytes) -> Link:
         peer=number("IFLA_LINK"),
         group=number("IFLA_GROUP"),
         promiscuous=number("IFLA_PROMISCUITY") > 0,
+        qdisc=text("IFLA_QDISC"),
         kind=kind,
         peer_nsid=number("IFLA_LINK_NETNSID") if IFLA["IFLA_LINK_NETNSID"] in fields else None,
         stp=any(options.get(IFLA_BR_STP_STATE, b"")),

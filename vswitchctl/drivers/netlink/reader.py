@@ -25,6 +25,7 @@ from vswitchctl.drivers.netlink.parse import (
     parse_route,
     parse_tap_mark,
 )
+from vswitchctl.drivers.netlink.shaping import read_shapings
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.host_device import host_port
@@ -78,6 +79,7 @@ def read_contents(channel: Channel, namespace: str, root: Contents | None) -> Co
         addresses=_by_index(marked_addresses(address_dump)),
         routes=frozenset(route for route in routes if route is not None),
         unchecksummed=frozenset(link.index for link in our_veths if not _tx_checksum(channel, link)),
+        shapings=read_shapings(channel, our_veths),
         nsid=channel.nsid,
         by_index=by_index,
         forwarding=has_tun and _is_forwarding(namespace),
@@ -115,6 +117,8 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
     """
     by_index = dict(before.by_index)
     unchecksummed = set(before.unchecksummed)
+    shapings = dict(before.shapings)
+    our_veths = []
     for index in indexes:
         cached = by_index.pop(index, None)
         link = _read_link(channel, index)
@@ -125,12 +129,17 @@ def read_links(channel: Channel, before: Contents, indexes: Iterable[int]) -> Co
             if device.kind != "veth" or has_addresses:
                 return None
         unchecksummed.discard(index)
+        shapings.pop(index, None)
         if link is not None:
             by_index[index] = link
-            if link.owner is not None and not _tx_checksum(channel, link):
-                unchecksummed.add(index)
+            if link.owner is not None:
+                our_veths.append(link)
+    unchecksummed.update(link.index for link in our_veths if not _tx_checksum(channel, link))
+    shapings |= read_shapings(channel, our_veths)
     links = {link.name: link for link in by_index.values()}
-    return replace(before, by_index=by_index, links=links, unchecksummed=frozenset(unchecksummed))
+    return replace(
+        before, by_index=by_index, links=links, unchecksummed=frozenset(unchecksummed), shapings=shapings
+    )
 
 
 def _read_link(channel: Channel, index: int) -> Link | None:

@@ -29,6 +29,7 @@ from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, describe_creation_error, plan_placement
 from vswitchctl.drivers.netlink.reader import LocatedLink, read_contents
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
+from vswitchctl.drivers.netlink.veth_shaping import VethShaper
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
@@ -70,6 +71,7 @@ class Writer(Work):
             return
         self._wanted_routes: dict[str, tuple[Change, frozenset[RouteSpec]]] = {}
         self._configured_ends = set[tuple[str, str]]()
+        self._shaper = VethShaper(self)
         self._set_namespaces(by_kind[Kind.NAMESPACE])
         self._placement = self._place(by_kind[Kind.LINUX_BRIDGE], by_kind[Kind.VETH])
         self.delete(host_addresses.restore_host_addresses(self, self._placement.doomed))
@@ -349,6 +351,7 @@ class Writer(Work):
             master = 0  # The ifindex 0 detaches the interface from its former bridge.
         if end.namespace == ROOT and not end.addresses:
             batch.add(change, message.disable_link_local(end.name), NO_IPV6_ERRNOS)
+        self._shaper.shape(change, index, before, end, batch)
         attributes = message.set_link(
             end.name,
             alias=change.desired.owner.alias,

@@ -1,1 +1,1 @@
-"""The failure of links between bridges: BFD on redundant veth links, and holding a link down."""
+"""Links that fail or emulate real ones: BFD on redundant veth links, holding a link down, and `emulate`."""

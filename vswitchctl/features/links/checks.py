@@ -1,9 +1,10 @@
-"""Warn about a path that has more patch links in a row than Open vSwitch follows."""
+"""Warn about a path with more patch links in a row than Open vSwitch follows, and check emulated links."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.features.links.checks_emulation import check_emulated_links
 from vswitchctl.model.datapath_limits import DEPTH
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -18,4 +19,4 @@ def check_path_depths(subject: Subject) -> Iterator[Issue]:
         yield Issue(("networks", path.network), path.text, DEPTH.remedy, "warning")
 
 
-HOOKS = CheckHooks(layout=(check_path_depths,))
+HOOKS = CheckHooks(layout=(check_path_depths, check_emulated_links))

@@ -8,6 +8,7 @@ from vswitchctl.features.qos.checks_guaranteed_rates import check_guaranteed_rat
 from vswitchctl.features.qos.guaranteed_rates import (
     NO_QUEUES_REASON,
     find_unsupported_queues,
+    queue_rate,
 )
 from vswitchctl.features.qos.stand_ins import declared_name, with_stand_ins
 from vswitchctl.model.datapath_limits import MAX_QUEUE_RATE, QUEUES
@@ -220,6 +221,20 @@ def _check_burst_fits_frame(
             return
 
 
+def check_emulated_queues(subject: Subject) -> Iterator[Issue]:
+    """Refuse `emulate` on the link of an interface with queues, because a device has only one root qdisc."""
+    for wired in subject.wired:
+        if wired.link.emulate is None:
+            continue
+        for end in wired.link.ends:
+            if subject.topology.interface(end) is not None and queue_rate(subject.topology, end):
+                yield Issue(
+                    (*wired.path, "emulate"),
+                    f"this link cannot be emulated, because the QoS profile of '{end}' has queues on it",
+                    USE_METERS_REMEDY,
+                )
+
+
 def _linux_bridges_by_endpoint(subject: Subject) -> dict[str, str]:
     """Map each endpoint that is linked to a Linux bridge to the name of that bridge."""
     bridges = {}
@@ -240,6 +255,6 @@ def unused_profile_notes(topology: Topology, sources: Mapping[str, str]) -> Iter
 
 
 HOOKS = CheckHooks(
-    layout=(check_profiles, check_queue_datapaths, interfaces, check_guaranteed_rates),
+    layout=(check_profiles, check_queue_datapaths, check_emulated_queues, interfaces, check_guaranteed_rates),
     notes=(unused_profile_notes,),
 )

@@ -181,7 +181,7 @@ def _group_patched_bridges(topology: Topology, on_kernel: Callable[[Bridge], boo
     patches = (
         link.ends
         for link in topology.links
-        if link.kind in ("auto", "patch")
+        if link.may_be_patch
         and kernel.issuperset(link.ends)
         and len({places.get(end) for end in link.ends}) == 1
     )

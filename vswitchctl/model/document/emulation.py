@@ -17,6 +17,8 @@ MAX_RATE: Final = "100gbit"
 MAX_DELAY: Final = "60s"
 MAX_JITTER: Final = "2s"  # netem keeps the jitter in 31 bits of nanoseconds (net/sched/sch_netem.c).
 MAX_QUEUE: Final = 100_000
+DEFAULT_QUEUE: Final = 1000
+DEFAULT_QUEUE_WITHOUT_RATE: Final = 10_000
 
 _MICROSECONDS: Final = {"us": 1, "ms": 10**3, "s": 10**6}
 _NUMBER: Final = r"([0-9]{1,12}(?:\.[0-9]{1,20})?)"
@@ -123,6 +125,10 @@ class Emulation(Entity):
     def loss_share(self) -> float:
         """Return the loss as a number from 0 to 1."""
         return 0.0 if self.loss is None else float(Decimal(self.loss.removesuffix("%")) / 100)
+
+    @property
+    def queue_length(self) -> int:
+        return self.queue or (DEFAULT_QUEUE_WITHOUT_RATE if self.rate is None else DEFAULT_QUEUE)
 
     @property
     def summary(self) -> str:

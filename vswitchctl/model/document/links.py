@@ -89,6 +89,15 @@ class Link(Entity):
         return hash((self.ends, self.number))
 
     @property
+    def may_be_patch(self) -> bool:
+        """Check whether the link's own keys allow patch ports. Its bridges decide the rest."""
+        return self.kind in ("auto", "patch") and self.emulate is None
+
+    @property
+    def loses_everything(self) -> bool:
+        return self.emulate is not None and self.emulate.loss_share == 1
+
+    @property
     def ways(self) -> tuple[tuple[str, str], tuple[str, str]]:
         """Return the two ends of the link in both orders: (a, b) and (b, a)."""
         return self.ends, self.ends[::-1]

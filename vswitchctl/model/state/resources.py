@@ -23,6 +23,7 @@ from vswitchctl.model.state.owner import OWNER_PREFIX as OWNER_PREFIX  # noqa: P
 from vswitchctl.model.state.owner import Owner as Owner  # noqa: PLC0414
 from vswitchctl.model.state.queue import QueuesSpec
 from vswitchctl.model.state.sflow import SflowSpec
+from vswitchctl.model.state.shaping import Shaping
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 from vswitchctl.runtime.memo import function_cache
 
@@ -126,6 +127,7 @@ class VethEnd:
     - `addresses` contains IP addresses in CIDR form.
     - `tx_checksum` is false if the receiver needs complete checksums, as the userspace datapath does.
     - `is_exit` is true if the host forwards the packets of a router with `through_host` on this device.
+    - `emulate` is None if vswitchctl leaves the device's egress qdiscs to other programs.
     """
 
     namespace: str
@@ -136,6 +138,7 @@ class VethEnd:
     addresses: frozenset[str] = frozenset()
     tx_checksum: bool = True
     is_exit: bool = False
+    emulate: Shaping | None = None
 
     @property
     def is_host_side(self) -> bool:

@@ -59,6 +59,9 @@ class NoKernel:
     def qdiscs(self) -> Mapping[str, str]:
         return {}
 
+    def has_netem(self) -> bool:
+        return False
+
     def speeds(self, names: Collection[str]) -> Mapping[str, int]:
         return {}
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import PurePath
 from typing import Final
 
+from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Interface, Link
 from vswitchctl.topology.formats.naming import as_name
@@ -109,6 +110,16 @@ For example, 'tennant' counts as a typo of 'tenant', but 'Access' does not count
 _PROTECTING_KEYS: Final = ("tenant", "tenants", "acls", "expect", "port_security", "qos", "storm")
 """The keys that separate, filter or limit traffic, or that assert that this happens."""
 
+_LINK_PARAMETERS: Final = frozenset(
+    (*Emulation.model_fields.keys() - {"description"}, "bw", "bandwidth", "latency", "max_queue_size")
+)
+"""The bare attributes with which graphs and Mininet describe a link. Their units are unknown."""
+
+EMULATE_HINT: Final = (
+    "to give a link a rate, a delay or a loss, set its attribute 'emulate' to a value such as {\"rate\": "
+    '"10mbit", "delay": "5ms"}'
+)
+
 _MAX_LISTED_ATTRIBUTES: Final = 6
 """The maximum number of attribute names that one error message lists."""
 
@@ -116,6 +127,10 @@ _MAX_LISTED_ATTRIBUTES: Final = 6
 def asks_for_protection(key: str) -> bool:
     """Check whether an attribute is a key such as `tenant` or `acls`, or a misspelling of one."""
     return nearest(key, _PROTECTING_KEYS, _MIN_TYPO_SIMILARITY) is not None
+
+
+def asks_for_emulation(key: str) -> bool:
+    return key.lower() in _LINK_PARAMETERS
 
 
 def is_setting(key: str) -> bool:
@@ -190,4 +205,7 @@ class UnknownAttributes:
                 names_text += f" and {len(foreign) - _MAX_LISTED_ATTRIBUTES} more"
             line = min(place.line for place in foreign.values())
             message = f"these attributes are not valid in a topology: {names_text}"
-            source.error(line, (), message, add_import_hint("remove these attributes", source.place))
+            remedy = "remove these attributes"
+            if any(map(asks_for_emulation, foreign)):
+                remedy += f"; {EMULATE_HINT}"
+            source.error(line, (), message, add_import_hint(remedy, source.place))

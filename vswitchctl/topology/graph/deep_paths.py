@@ -138,7 +138,7 @@ class PathDepths:
             has_two_datapaths = {first.datapath, second.datapath} == {"system", "netdev"}
             if places.get(a) != places.get(b):
                 self._edge_bridges.update(link.ends)
-            elif link.kind in ("auto", "patch") and not has_two_datapaths:
+            elif link.may_be_patch and not has_two_datapaths:
                 self._patches.add(pair(a, b))
         elif any(isinstance(node, (Uplink, Overlay, Vm)) for node in (first, second)):
             self._edge_bridges.update(link.ends)

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from vswitchctl.topology.formats.foreign_attributes import DRAWING, asks_for_protection, is_program_attribute
+from vswitchctl.topology.formats.foreign_attributes import (
+    DRAWING,
+    EMULATE_HINT,
+    asks_for_emulation,
+    asks_for_protection,
+    is_program_attribute,
+)
 from vswitchctl.topology.loading.marked_data import shown
 
 _MAX_LISTED_ATTRIBUTES: Final = 8
@@ -48,7 +54,8 @@ class Notes:
             if unlisted_count > 0:
                 names_text += f" and {unlisted_count} more"
             noun = "attribute" if len(self._attributes) == 1 else "attributes"
-            lines.append(f"ignored {len(self._attributes)} {noun}: {names_text}")
+            hint = f"; {EMULATE_HINT}" if any(map(asks_for_emulation, self._attributes)) else ""
+            lines.append(f"ignored {len(self._attributes)} {noun}: {names_text}{hint}")
         for key in filter(asks_for_protection, self._attributes):
             lines.append(
                 f"the topology lacks the protection that the attribute {shown(key)} asks for. To keep it, "

@@ -1,0 +1,51 @@
+"""Give the devices of veth pairs the queueing disciplines of their links."""
+
+from __future__ import annotations
+
+import errno
+from functools import cached_property
+from typing import Final
+
+from vswitchctl.drivers.netlink import shaping
+from vswitchctl.drivers.netlink.requests import Batch, Work
+from vswitchctl.model.state.changes import Change
+from vswitchctl.model.state.resources import ROOT, VethEnd
+from vswitchctl.model.state.shaping import NO_NETEM
+
+_PART: Final = "the queueing disciplines"
+
+
+class VethShaper:
+    """Adds the requests for the shaping of devices to the batches of one `NetlinkDriver.apply`."""
+
+    def __init__(self, work: Work) -> None:
+        self._work = work
+
+    @cached_property
+    def _has_netem(self) -> bool:
+        return shaping.has_netem()
+
+    def shape(self, change: Change, index: int, before: VethEnd | None, end: VethEnd, batch: Batch) -> None:
+        """Add the requests for one device. `before` is None if the device is new.
+
+        A new root qdisc makes the kernel wait for an RCU grace period unless the device is down, so these
+        requests should precede the one that brings it up.
+        """
+        wanted = end.emulate
+        present = None if before is None else before.emulate
+        if wanted is None:
+            if present is not None:
+                batch.add(change, shaping.delete_root(index), {errno.ENOENT}, _PART)
+            return
+        if wanted.needs_netem and not self._has_netem:
+            self._work.fail(change, NO_NETEM)
+            return
+        requests: list[bytes] = []
+        if not shaping.is_changeable(present, wanted):
+            if before is not None:
+                batch.add(change, shaping.delete_root(index), {errno.ENOENT}, _PART)
+            requests += shaping.create_root(index)
+        at_bridge = end.namespace == ROOT
+        requests += shaping.set_values(index, wanted, end.mtu, netem=self._has_netem, at_bridge=at_bridge)
+        for request in requests:
+            batch.add(change, request, part=_PART)

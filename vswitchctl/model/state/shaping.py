@@ -1,0 +1,54 @@
+"""The data type for the queueing disciplines with which a veth device emulates a real link."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from vswitchctl.model.state.queue import rate_text
+
+ALL_LOST: Final = 10**9
+"""The value of `Shaping.loss` for a link that loses every packet."""
+
+NO_NETEM: Final = "this host's kernel has no netem (CONFIG_NET_SCH_NETEM), which delay, jitter and loss need"
+
+
+class Shaping(NamedTuple):
+    """What a device does to the frames that it sends.
+
+    - `rate` is in bit/s, or None for no limit.
+    - `delay` and `jitter` are in microseconds, and `loss` is in parts per billion.
+    - `queue` is the number of frames that can wait.
+    - `spares_probes` is true if the frames with which vswitchctl detects failures are sent at once.
+    - `checking_gateways` has the IPv4 addresses from which the targets of port forwards are checked.
+    """
+
+    rate: int | None
+    delay: int
+    jitter: int
+    loss: int
+    queue: int
+    spares_probes: bool = False
+    checking_gateways: tuple[str, ...] = ()
+
+    @property
+    def needs_netem(self) -> bool:
+        return bool(self.delay or self.loss)
+
+    def __str__(self) -> str:
+        if self == DAMAGED:
+            return "altered"
+        parts = [f"rate {rate_text(self.rate)}"] if self.rate else []
+        if self.delay:
+            parts.append(f"delay {self.delay / 1000:g}ms")
+        if self.jitter:
+            parts.append(f"jitter {self.jitter / 1000:g}ms")
+        if self.loss:
+            parts.append(f"loss {100 * self.loss / ALL_LOST:g}%")
+        parts.append(f"queue {self.queue}")
+        if self.checking_gateways:
+            parts.append(f"except health checks from {' and '.join(self.checking_gateways)}")
+        return f"({', '.join(parts)})"
+
+
+DAMAGED: Final = Shaping(None, 0, 0, 0, queue=0)
+"""The observed value if a part of the queueing disciplines is missing or foreign. No link asks for it."""
