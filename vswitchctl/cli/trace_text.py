@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from vswitchctl.cli.common.output import print_lines, print_table, print_text
+from vswitchctl.cli.trace_prediction import describe_prediction
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.trace import Hop, Stage, TraceView, Way
@@ -41,6 +42,7 @@ def print_stages(view: TraceView) -> None:
     elif view.back is not None:
         title = "The reply may arrive:" if view.back.verdict == "unknown" else "The reply does not arrive:"
         lines += ["", title, *map(_stage_line, view.back.stages), *_path_lines(view.back)]
+    lines += [_line(label, text) for label, text in describe_prediction(view)]
     print_lines((*lines, "", view.sentence))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.probe import observe
+from vswitchctl.diagnostics.verification.probe import ARRIVAL_TIMEOUT, SILENCE_TIMEOUT, observe
 from vswitchctl.diagnostics.verification.probe_traffic import (
     ProbeReplies,
     ProbeRequest,
@@ -23,6 +23,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.verify import DifferenceView, ProbeView
+from vswitchctl.topology.queries.emulated_links import emulated_links
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def probe_differences(
     targets_by_probe = build_probe_requests(topology, test_cases)
     traffic_index = {traffic: index for index, traffic in enumerate(matrix.traffic)}
     expected = _expected_responders(matrix, targets_by_probe, traffic_index)
-    replies = probe_traffic(topology, targets_by_probe, expected, absent=absent)
+    replies = probe_traffic(topology, targets_by_probe, expected, absent=absent, **_patience(topology))
     differences = (
         *_compare_ip_probes(matrix, targets_by_probe, replies, traffic_index),
         *_compare_frame_probes(matrix, senders, sorted(local_receivers), absent),
@@ -70,6 +71,24 @@ def probe_differences(
         unasked=_explain_skipped_probes(topology, replies, remote=elsewhere - external, external=external),
     )
     return view, differences
+
+
+def _patience(topology: Topology) -> dict[str, float]:
+    """Return the waiting times of a probe, which are longer by the delays of emulated links.
+
+    A path has each link between bridges at most once, and two links to endpoints. A TCP probe needs two
+    round trips.
+    """
+    between_bridges = 0.0
+    to_endpoint = 0.0
+    for link in emulated_links(topology):
+        delay = link.emulate.delay_seconds + link.emulate.jitter_seconds if link.emulate else 0.0
+        if all(topology.interface(end) is None for end in link.ends):
+            between_bridges += delay
+        else:
+            to_endpoint = max(to_endpoint, delay)
+    extra = 4 * (between_bridges + 2 * to_endpoint)
+    return {"quiet": SILENCE_TIMEOUT + extra, "timeout": ARRIVAL_TIMEOUT + extra}
 
 
 def _expected_responders(
@@ -95,6 +114,8 @@ def _explain_skipped_probes(
         notes.append(_not_probed(topology, remote))
     if external:
         notes.append("External namespaces belong to other programs, so they were at most pinged.")
+    if any(link.emulate and link.emulate.loss_share for link in emulated_links(topology)):
+        notes.append("Some links emulate loss, so a packet can be missing by chance, even if it is repeated.")
     return tuple(notes)
 
 
@@ -187,7 +208,9 @@ def _compare_frame_probes(
     def all_expected_arrived(seen: Observations) -> bool:
         return all(pair in seen.heard for pair, expected in should_reach.items() if expected)
 
-    received = observe(matrix.topology, all_expected_arrived, absent=absent).heard
+    received = observe(
+        matrix.topology, all_expected_arrived, absent=absent, **_patience(matrix.topology)
+    ).heard
     for (sender, receiver), expected in should_reach.items():
         has_arrived = (sender, receiver) in received
         if has_arrived != expected:

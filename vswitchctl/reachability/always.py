@@ -21,6 +21,7 @@ from vswitchctl.reachability.boxes import Box, subtract
 from vswitchctl.reachability.connections import Course, find_drops, usable_courses
 from vswitchctl.reachability.deep_paths import check_depth
 from vswitchctl.reachability.doubts import Doubt, list_doubts
+from vswitchctl.reachability.lossy_links import check_total_loss
 from vswitchctl.reachability.outcome import (
     HOLDS,
     NO_PAIR,
@@ -97,7 +98,8 @@ def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side
     all_senders = chain.from_iterable(map(_all_members, senders))
     all_receivers = chain.from_iterable(map(_all_members, receivers))
     too_deep = check_depth(site, all_senders, all_receivers)
-    return too_deep or next(chain.from_iterable(doubts), HOLDS)
+    all_lost = check_total_loss(site.topology, chain.from_iterable(map(_all_members, (*senders, *receivers))))
+    return all_lost or too_deep or next(chain.from_iterable(doubts), HOLDS)
 
 
 def _up_to_controller(station: Station) -> Outcome:

@@ -91,7 +91,7 @@ class PlanningHost:
             preview=preview,
             ovs=SimpleNamespace(read=lambda: ovs, apply=_refuse_dry_run, version="3.1.0"),
             netlink=SimpleNamespace(
-                qdiscs=dict, speeds=lambda _: {}, uses=lambda _: {}, ingress_filtered=tuple
+                qdiscs=dict, speeds=lambda _: {}, uses=lambda _: {}, ingress_filtered=tuple, has_netem=bool
             ),
             paused=nullcontext,
             read_intent=lambda: self.intent,

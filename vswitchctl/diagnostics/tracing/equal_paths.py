@@ -17,8 +17,8 @@ from vswitchctl.pipeline.registers import OUT_PORT
 Hashes = Mapping[str, int]
 """The hash of a packet on each bridge that it enters from a device. The default is 0."""
 
-_Lookup = tuple[str, str]
-_END: _Lookup = ("", "")
+Lookup = tuple[str, str]
+END: Lookup = ("", "")
 """This follows the last choice of a path."""
 
 
@@ -32,15 +32,15 @@ def trace_equal_paths(
     walks: dict[tuple[tuple[str, int], ...], Walk] = {}
     pending: deque[Hashes] = deque([{}])
     tried: list[Hashes] = [{}]
-    explored = set[_Lookup]()
+    explored = set[Lookup]()
     while pending:
         hashes = pending.popleft()
         walk = yield from create_walker(hashes).asking(bridge, port)
         walks.setdefault(tuple(chosen_port(walk, number) for number in walk.choices), walk)
         for number, choice in walk.choices.items():
-            if _lookup(walk, number) in explored:
+            if lookup_of(walk, number) in explored:
                 continue
-            explored.add(_lookup(walk, number))
+            explored.add(lookup_of(walk, number))
             for value in range(choice.buckets):
                 other = _with_hash(hashes, choice.entry_bridge, value)
                 if other not in tried:
@@ -52,16 +52,16 @@ def trace_equal_paths(
 
 def count_equal_paths(walks: Sequence[Walk]) -> int:
     """Count the paths that the choices of the traced ones can be combined to."""
-    onward = defaultdict[_Lookup, set[tuple[tuple[str, int], _Lookup]]](set)
-    first = _END
+    onward = defaultdict[Lookup, set[tuple[tuple[str, int], Lookup]]](set)
+    first = END
     for walk in walks:
-        lookups = [*(_lookup(walk, number) for number in walk.choices), _END]
+        lookups = [*(lookup_of(walk, number) for number in walk.choices), END]
         first = lookups[0]
         for number, (lookup, following) in zip(walk.choices, pairwise(lookups), strict=True):
             onward[lookup].add((chosen_port(walk, number), following))
-    counts = {_END: 1}
+    counts = {END: 1}
 
-    def count_from(lookup: _Lookup) -> int:
+    def count_from(lookup: Lookup) -> int:
         if lookup not in counts:
             counts[lookup] = 1  # This ends the count if a packet passes a flow twice.
             counts[lookup] = sum(count_from(following) for _, following in onward[lookup])
@@ -76,7 +76,7 @@ def _with_hash(hashes: Hashes, bridge: str, value: int) -> Hashes:
     return {name: its_hash for name, its_hash in changed.items() if its_hash}
 
 
-def _lookup(walk: Walk, number: int) -> _Lookup:
+def lookup_of(walk: Walk, number: int) -> Lookup:
     """Identify the flow of a step by its bridge and its match."""
     step = walk.steps[number]
     return step.bridge, step.match
@@ -88,8 +88,8 @@ def chosen_port(walk: Walk, number: int) -> tuple[str, int]:
 
 def _note_equal_ports(walks: Sequence[Walk]) -> None:
     """Tell each walk which ports the same flows have chosen in all of the walks."""
-    ports = defaultdict[_Lookup, set[tuple[str, int]]](set)
+    ports = defaultdict[Lookup, set[tuple[str, int]]](set)
     for walk in walks:
         for number in walk.choices:
-            ports[_lookup(walk, number)].add(chosen_port(walk, number))
-            walk.equal_ports[number] = ports[_lookup(walk, number)]
+            ports[lookup_of(walk, number)].add(chosen_port(walk, number))
+            walk.equal_ports[number] = ports[lookup_of(walk, number)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -17,6 +17,7 @@ from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.diagnostics.tracing.dns_names import resolve_destination
+from vswitchctl.diagnostics.tracing.emulation import predict_on_linux_bridges, predict_way, with_round_trip
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
 from vswitchctl.diagnostics.tracing.equal_paths import (
     Hashes,
@@ -57,7 +58,7 @@ from vswitchctl.diagnostics.tracing.stages.hops import with_hops
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.stages.summary import build_stages
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
-from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.tracing.walk import Exit, Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.entity_id import Section
@@ -244,9 +245,10 @@ def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
         sentence = f"{forth.sentence}; the fate of the reply is unknown: {reply.sentence}"
     if reply.fault is not None:
         sentence = f"the packet arrives at {to}, but the reply packet is then {reply.sentence}"
-    return TraceView(
+    view = TraceView(
         source=source.end, to=to, sentence=sentence, delivered=is_delivered, forth=forth, back=reply
     )
+    return with_round_trip(view, forth.prediction, reply.prediction) if is_delivered else view
 
 
 def _traced_services() -> list[TracedService]:
@@ -435,8 +437,10 @@ def _trace_paths(
 
     walks = run_trace(trace_equal_paths(create_walker, source.bridge, source.port), hosts.appctl)
     reports = [(_describe_walk(hosts, packet, source, to, goal, walk, stopped_hosts), walk) for walk in walks]
+    prediction = predict_way(hosts.names, source, to, _delivering_paths(reports, goal))
     if len(reports) == 1:
-        return reports[0]
+        way, walk = reports[0]
+        return way.model_copy(update={"prediction": prediction}), walk
     paths = tuple(
         EqualPath(bridges=_bridges_of(way), verdict=way.verdict, links=_chosen_links(hosts, walk))
         for way, walk in reports
@@ -449,7 +453,18 @@ def _trace_paths(
         sentence += f"; this affects the connections on {len(failed)} of {len(reports)} equal paths"
         if untraced:
             sentence += f", and possibly on {untraced} more that were not traced"
-    return way.model_copy(update={"paths": paths, "untraced_paths": untraced, "sentence": sentence}), walk
+    update = {"paths": paths, "untraced_paths": untraced, "sentence": sentence, "prediction": prediction}
+    return way.model_copy(update=update), walk
+
+
+def _delivering_paths(reports: Sequence[tuple[Way, Walk]], goal: Destination) -> Iterator[tuple[Walk, Exit]]:
+    """Yield each path with its exit towards the receiver, unless the packet is lost on one of the paths."""
+    if any(way.verdict != "delivered" for way, _ in reports):
+        return
+    for way, walk in reports:
+        receivers = goal.wanted.intersection(way.reached) or way.reached
+        for end in receivers:
+            yield walk, walk.exits[end][0]
 
 
 def _chosen_links(hosts: Hosts, walk: Walk) -> tuple[str, ...]:
@@ -731,5 +746,7 @@ def _describe_linux_bridge_delivery(source: Sender, to: Sender, packet: Packet) 
             Stage(kind="source", text=f"{source.end} sends {describe_packet(packet)}", bridge=source.via),
             Stage(kind="destination", text=delivery, bridge=source.via),
         ),
+        prediction=predict_on_linux_bridges(source, to),
     )
-    return TraceView(source=source.end, to=to.end, sentence=sentence, delivered=True, forth=way)
+    view = TraceView(source=source.end, to=to.end, sentence=sentence, delivered=True, forth=way)
+    return with_round_trip(view, way.prediction, way.prediction) if packet.has_answer else view

@@ -1,4 +1,4 @@
-"""Report the veth links whose BFD session is down, and the links of any kind that are held down.
+"""Report the links whose BFD session is down, that are held down, or that are declared to lose everything.
 
 Release 0.10.0 rejects a report of an unknown kind. These faults therefore have the kind 'tunnel', and no
 name, so that they do not count among the tunnels.
@@ -11,16 +11,19 @@ from functools import partial
 
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_link_number
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
+from vswitchctl.model.topology import link_name
 from vswitchctl.model.views.health import LINK, Blockage, Health, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.failed_tunnels import held_links
 from vswitchctl.topology.graph.paths import Hop
 from vswitchctl.topology.graph.splits import networks_split_at
 from vswitchctl.topology.queries.bridge_links import link_ports
+from vswitchctl.topology.queries.emulated_links import links_with_total_loss
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -35,6 +38,29 @@ def observe_links(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]
             if ports:
                 entity = desired.ovs.ports[ports[0]].owner.entity
                 yield _judge(snapshot.host, stored, link, entity, ports)
+        for lossy in links_with_total_loss(stored.topology):
+            yield from _report_total_loss(desired, name, link_name(lossy))
+
+
+def _report_total_loss(desired: DesiredState, topology: str, link: str) -> Iterator[Fault]:
+    """Tell `trace` and `verify` that no packet crosses a link, although the paths do not avoid it."""
+    owner = Owner(topology, Section.LINKS.id(link))
+    if owner.text not in desired.netlink.veths:
+        return
+    ports = [key for key, port in desired.ovs.ports.items() if port.owner == owner]
+    yield Fault(
+        topology=topology,
+        entity=owner.entity,
+        kind="tunnel",
+        severity=Health.DEGRADED,
+        reason=f"link {link} is declared to lose every packet, and traffic does not avoid it",
+        remedy="Lower the 'loss' under the link's 'emulate'.",
+        ports=tuple(port.name for port in ports),
+        cause=f"{LINK}{topology}/{link}",
+        area="paths",
+        check="links",
+        blocks=tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports),
+    )
 
 
 def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[PortKey]) -> Fault:

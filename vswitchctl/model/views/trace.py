@@ -197,6 +197,22 @@ class EqualPath(View):
     links: tuple[str, ...] = Field((), description="The parallel links that are chosen for this path.")
 
 
+class Prediction(View):
+    """What the key `emulate` of its links does to a path. The bounds differ if equal paths do."""
+
+    min_delay: float = Field(0.0, description="The delay of the fastest path with empty queues, in seconds.")
+    max_delay: float = Field(0.0, description="The delay of the slowest path with empty queues, in seconds.")
+    jitter: float = Field(0.0, description="The most by which a delay is shorter or longer, in seconds.")
+    min_rate: int | None = Field(
+        None, description="The narrowest rate of the slowest path in bit/s, or null if it has no limit."
+    )
+    max_rate: int | None = Field(
+        None, description="The narrowest rate of the fastest path in bit/s, or null if it has no limit."
+    )
+    min_loss: float = Field(0.0, description="The share of lost packets on the best path, from 0 to 1.")
+    max_loss: float = Field(0.0, description="The share of lost packets on the worst path, from 0 to 1.")
+
+
 class Way(View):
     """The path of a traced packet in one direction.
 
@@ -243,6 +259,10 @@ class Way(View):
     untraced_paths: int = Field(
         0, description="The number of further paths of equal cost, which only combine the links of `paths`."
     )
+    prediction: Prediction | None = Field(
+        None,
+        description="The delay, rate and loss in this direction, if the packet crosses an emulated link.",
+    )
 
 
 class TraceView(View):
@@ -258,6 +278,13 @@ class TraceView(View):
     )
     forth: Way
     back: Way | None = None
+    round_trip: Prediction | None = Field(
+        None,
+        description=(
+            "The delay and the loss of the packet and its reply together, and the rate in the packet's "
+            "direction. Null unless both arrive, and one crosses an emulated link."
+        ),
+    )
 
 
 _BRIDGE = r"[^\s-]\S*"

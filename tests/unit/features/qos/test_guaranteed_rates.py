@@ -327,7 +327,11 @@ def test_a_qdisc_that_came_after_a_plan_is_looked_at_for_the_same_layout() -> No
     """Here the uplinks are ports already, so nothing that has an event changes."""
     kinds: dict[str, str] = {}
     netlink = SimpleNamespace(
-        qdiscs=lambda: kinds, speeds=lambda names: {}, uses=lambda names: {}, ingress_filtered=lambda: ()
+        qdiscs=lambda: kinds,
+        speeds=lambda names: {},
+        uses=lambda names: {},
+        ingress_filtered=lambda: (),
+        has_netem=bool,
     )
     loop: Any = SimpleNamespace(host="hv1", netlink=netlink, max_meter_id=lambda kind, ovs: 1 << 20)
     planner, candidate = Planner(lambda _: {}, loop, (), dict), Stored(topology(), 1, {}, home="hv1")

@@ -1,0 +1,129 @@
+"""A link with a rate alone works on any kernel. tests/kernel has the tests that need netem."""
+
+from __future__ import annotations
+
+import json
+import time
+
+import pytest
+
+from tests.support.commands import inside, run
+from tests.support.scenarios.emulation import (
+    bfd_flaps,
+    connected,
+    dropped_frames,
+    emulate_endpoint,
+    emulated,
+    overloading,
+    round_trips,
+    transfer_rate,
+)
+from tests.support.scenarios.fabrics import NAME, apply, devices, fabric, link, link_faults
+from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
+
+FAR = "10.1.0.2"
+
+
+def qdiscs(device, *namespace):
+    return json.loads(run("tc", *namespace, "-j", "qdisc", "show", "dev", device))
+
+
+def rate_of(device, *namespace):
+    """Return the rate that tc(8) shows in bit/s, or None."""
+    rates = [qdisc["options"]["rate"] for qdisc in qdiscs(device, *namespace) if qdisc["kind"] == "tbf"]
+    return 8 * rates[0] if rates else None
+
+
+@pytest.mark.alone
+@pytest.mark.both_datapaths
+def test_a_connection_follows_the_rate_through_every_change(stack, tmp_path):
+    document = fabric([{"ends": ["a", "b"]}], "ab")
+    apply(stack, document, tmp_path)
+    with connected("at-a", "at-b", FAR) as (client, server):
+        for megabits, ends in ((2, (client, server)), (6, (server, client))):
+            document["links"] = [emulated("a", "b", rate=f"{megabits}mbit")]
+            apply(stack, document, tmp_path)
+            rate = megabits * 10**6
+            assert stack.json("trace", "at-a", "at-b")["round_trip"]["min_rate"] == rate
+            assert transfer_rate(*ends, size=3 * rate // 8) == pytest.approx(rate, rel=0.1)
+        document["links"] = [link("a", "b")]
+        apply(stack, document, tmp_path)
+        assert [rate_of(device) for device in devices("a", "b")] == [None, None]
+        assert transfer_rate(client, server, size=10**6) > 0
+    assert "narrowest" not in stack.cli("trace", "at-a", "at-b")
+
+
+def test_the_daemon_repairs_both_ends_and_leaves_other_links_alone(stack, tmp_path):
+    document = fabric([emulated("a", "b", rate="5mbit")], "ab")
+    emulate_endpoint(document, "at-a", rate="3mbit")
+    apply(stack, document, tmp_path)
+    inside("tc", "qdisc", "add", "dev", "eth0", "root", "htb", namespace="at-b")
+    port = devices("a", "b")[0]
+    edits = (
+        "qdisc del dev {} root",
+        "qdisc replace dev {} root pfifo",
+        "qdisc change dev {} parent 7600:1 handle 7601: tbf rate 1gbit burst 1m limit 5",
+        "qdisc del dev {} parent 7601:1",
+        "filter del dev {} parent 7600:",
+    )
+    for edit in edits:
+        for device, namespace in ((port, ()), ("eth0", ("-n", "at-a"))):
+
+            def read(device=device, namespace=namespace):
+                filters = run("tc", *namespace, "filter", "show", "dev", device, "parent", "7600:")
+                return (
+                    sorted(qdisc["kind"] for qdisc in qdiscs(device, *namespace)),
+                    filters,
+                    rate_of(device, *namespace),
+                )
+
+            before = read()
+            run("tc", *namespace, *edit.format(device).split())
+            until(lambda before=before, read=read: read() == before, f"the daemon has undone: {edit}")
+    assert (rate_of(port), rate_of("eth0", "-n", "at-a")) == (5 * 10**6, 3 * 10**6)
+    assert [qdisc["kind"] for qdisc in qdiscs("eth0", "-n", "at-b")] == ["htb"]
+    until(lambda: stack.in_sync(NAME), "the topology is in sync")
+
+
+@pytest.mark.alone
+@pytest.mark.both_datapaths
+def test_a_full_queue_neither_fails_its_link_nor_hinders_another(stack, tmp_path):
+    links = [emulated("a", "b", rate="1mbit", queue=200), link("a", "c"), link("c", "b")]
+    apply(stack, fabric(links, "abc"), tmp_path)
+    flaps = bfd_flaps(stack)
+    with overloading("at-a", FAR, rate=3 * 10**6):
+        until(lambda: any(map(dropped_frames, devices("a", "b"))), "the queue is full")
+        assert len(round_trips("at-a", "10.1.0.3", count=20, interval=0.05)) == 20
+        time.sleep(scaled(2))  # BFD needs 0.6 seconds to give up.
+    assert bfd_flaps(stack) == flaps
+    assert link_faults(stack) == {}
+
+
+def test_trace_covers_all_equal_paths_and_linux_bridges(stack, tmp_path):
+    links = [
+        emulated("a", "x", rate="2mbit"),
+        emulated("a", "y", rate="9mbit"),
+        link("x", "b", "patch"),
+        link("y", "b", "patch"),
+    ]
+    document = fabric(links, "ab")
+    document["nodes"]["lan"] = {"kind": "linux-bridge", "network": "web"}
+    document["links"].append(emulated("lan", "b", rate="7mbit"))
+    for number, name in enumerate(("near", "slow"), 3):
+        interface = {"network": "web", "ip": [f"10.1.0.{number}/24"]}
+        document["nodes"][name] = {"kind": "namespace", "bridge": "lan", "interfaces": {"eth0": interface}}
+    emulate_endpoint(document, "slow", rate="1mbit")
+    apply(stack, document, tmp_path)
+    expected = {
+        ("at-a", "at-b"): "2mbit to 9mbit",
+        ("at-a", "near"): "2mbit to 7mbit",
+        ("near", "at-b"): "7mbit",
+        ("at-b", "slow"): "1mbit",
+        ("slow", "at-a"): "1mbit",
+        ("near", "slow"): "1mbit",
+    }
+    for pair, rate in expected.items():
+        printed = stack.cli("trace", *pair)
+        assert f"rate           {rate} at the narrowest link\n" in printed, pair
+        assert "round trip" not in printed
