@@ -117,7 +117,7 @@ def test_trace_covers_all_equal_paths_and_linux_bridges(stack, tmp_path):
     apply(stack, document, tmp_path)
     expected = {
         ("at-a", "at-b"): "2mbit to 9mbit",
-        ("at-a", "near"): "2mbit to 7mbit",
+        ("at-a", "near"): "2mbit",  # Traffic reaches a Linux bridge only over the spanning tree.
         ("near", "at-b"): "7mbit",
         ("at-b", "slow"): "1mbit",
         ("slow", "at-a"): "1mbit",

@@ -23,6 +23,8 @@ LEFT_OUT = {
         Topology.expect Expect.* Assertion.* Selector.* Service.*""",
     "It limits rates, so the fate of a packet would depend on the time.": """
         Topology.qos Qos.* *BothWays.* Storm.* *.storm Interface.qos Uplink.rate""",
+    "It needs netem and makes the fate of a packet random. tests/kernel compares it with `trace`.": """
+        Emulation.delay Emulation.jitter Emulation.loss""",
     "It concerns only DHCP clients or lookups, and the namespaces have fixed addresses.": """
         ClientDhcp.* DhcpRoute.* Interface.dhcp Dhcp.boot_* Dhcp.options Dhcp.lease_time Dhcp.default_route
         Dhcp.address Dhcp.gateway Dhcp.domain Dhcp.search Dhcp.forward Dhcp.ntp Dhcp.routes""",

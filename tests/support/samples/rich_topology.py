@@ -103,7 +103,7 @@ RICH: dict[str, Any] = {
     },
     "links": [
         {"ends": ["zz", "aa"], "kind": "patch", "cost": 65535, "description": "one"},
-        {"ends": ["web1:eth1", "zz"]},
+        {"ends": ["web1:eth1", "zz"], "emulate": {"rate": "1mbit", "delay": "5ms", "loss": "1%", "queue": 9}},
         {"ends": ["aa", "zz"], "kind": "vxlan", "port": 4790},
         {"ends": ["zz", "aa"]},
     ],

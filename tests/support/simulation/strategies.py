@@ -12,6 +12,10 @@ from hypothesis.strategies import DrawFn, SearchStrategy
 
 from vswitchctl.model.topology import Topology
 
+EMULATIONS = (
+    {"rate": "10mbit"},
+    {"rate": "1.5gbit", "delay": "5ms", "jitter": "250us", "loss": "0.5%", "queue": 20},
+)
 TENANTS = ("red", "blue", "green")
 SUBNETS = ("10.1.0.0/24", "10.2.0.0/24", "fd00:1::/64", "192.168.7.0/24")
 """Each tenant takes from the same list, so tenants overlap and one tenant's networks do not."""
@@ -106,6 +110,7 @@ def _hosts(draft: _Draft, bridges: list[str]) -> None:
             draft.data["links"].remove(link)
         elif is_tunnel:
             link.pop("kind", None)
+            link.pop("emulate", None)
             draft.maybe(link, "kind", st.sampled_from(["vxlan", "geneve"]))
             link["port"] = port
     _overlay(draft, bridges, places)
@@ -159,6 +164,8 @@ def _trunk(draft: _Draft, a: str, b: str) -> None:
     keys: dict[str, Any] = {}
     draft.maybe(keys, "kind", st.sampled_from(["auto", "veth", "patch"]))
     draft.maybe(keys, "cost", st.integers(1, 100))
+    if keys.get("kind") != "patch":
+        draft.maybe(keys, "emulate", st.sampled_from(EMULATIONS))
     draft.link(a, b, **keys)
     if draft.draw(st.integers(0, 3)) == 3:
         draft.maybe(keys, "cost", st.integers(1, 100))

@@ -2,6 +2,7 @@
 
 A document is a dictionary in the syntax of the topology file, without bridges, links and uplinks. The key
 `bridge` of a node names the node's host, and `standalone` marks a node that was added outside the file.
+The key `emulate` of a node is that of its link.
 """
 
 from __future__ import annotations
@@ -224,6 +225,12 @@ def file_node(topology: str, node: dict) -> dict:
     return declared | {"bridge": bridge_name(topology, node["bridge"])}
 
 
+def take_link(name: str, node: dict) -> dict:
+    """Remove the keys of its link from a result of `file_node`, and return the link."""
+    link = {"ends": [f"{name}:eth0", node.pop("bridge")]}
+    return link | {"emulate": node.pop("emulate")} if "emulate" in node else link
+
+
 def file_nodes(document: dict) -> dict[str, dict]:
     return {name: node for name, node in document["nodes"].items() if not node.get("standalone")}
 
@@ -235,10 +242,12 @@ def render(document: dict, commented: Collection[str] = ()) -> tuple[str, dict[s
     lines = [f"name: {name}", f"tenants: {json.dumps(sorted(tenants))}", "hosts:"]
     lines += [f"  {host}: {{address: 192.0.2.{host[2:]}/24, underlay: eth1}}" for host in document["hosts"]]
     places = {}
+    links = []
     for section in SECTIONS:
         entities = document[section]
         if section == "nodes":
             entities = {key: file_node(name, node) for key, node in file_nodes(document).items()}
+            links = [take_link(key, node) for key, node in entities.items() if "emulate" in node]
             lines += ["nodes:", *_FABRIC[name]]
         elif entities:
             lines.append(f"{section}:")
@@ -250,6 +259,7 @@ def render(document: dict, commented: Collection[str] = ()) -> tuple[str, dict[s
                 lines += [f"  {key}:", *(f"    - {json.dumps(rule)}" for rule in entity)]
             else:
                 lines.append(f"  {key}: {json.dumps(entity)}")
+    lines += [f"links: {json.dumps(links)}"] if links else []
     lines += [f"expect: {json.dumps(ASSERTIONS)}"] if name == MAIN else []
     return "\n".join(lines) + "\n", places
 
@@ -264,6 +274,7 @@ def from_api(topology: dict) -> dict:
         for end, bridge in (link["ends"], link["ends"][::-1]):
             if ":" in end:
                 nodes[end.partition(":")[0]]["bridge"] = bridge.rpartition("-")[2]
+                nodes[end.partition(":")[0]]["emulate"] = link.get("emulate")
     document |= {"nodes": nodes, "qos": {name: _QOS[name] for name in document["qos"]}}
     for interface in interfaces(document).values():
         if (chosen := interface.pop("chosen", None)) is not None:

@@ -57,6 +57,15 @@ def move_node(document, generate):
 
 
 @edit()
+def emulate_link(document, generate):
+    """Add, change or remove a rate, which needs no netem and is too high to delay a probe."""
+    if name := generate.file_namespace(document):
+        document["nodes"][name]["emulate"] = generate.rng.choice(
+            ({"rate": "100mbit"}, {"rate": "1gbit"}, None)
+        )
+
+
+@edit()
 def rename_node(document, generate):
     _rename(document, "nodes", generate.file_namespace(document), generate.node_name(document))
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from tests.support.soak.documents import file_node, file_nodes, render
+from tests.support.soak.documents import file_node, file_nodes, render, take_link
 from tests.support.soak.hosts import NO_REPLY, NOT_SENT, Host, Reply
 
 IMPOSSIBLE = "the write cannot succeed"
@@ -89,7 +89,7 @@ class Write:
         elif self.kind != "destroy":
             path += f"/{self.kind}/{self.name}"
         if self.kind == "nodes" and body:
-            link = {"ends": [f"{self.name}:eth0", body.pop("bridge")]}
+            link = take_link(self.name, body)
             body = {"node": body, "links": [link]}
         return host.request(
             method, path + query, body, {"If-Match": f'"{self.if_match}"'} if self.if_match else {}
@@ -98,6 +98,8 @@ class Write:
     def run_command(self, host: Host, directory: Path) -> Reply:
         """Write a file or an entity with the command line. Any failure counts as a missing reply."""
         file, body = directory / f"{self.topology}-change.yaml", self._body()
+        if self.kind == "nodes" and "emulate" in body:
+            return self.send(host)  # The file of a single node has no key for the settings of its link.
         file.write_text(body if isinstance(body, str) else json.dumps(body))
         if self.kind == "file":
             arguments = "apply", str(file), "--yes"

@@ -13,7 +13,7 @@ from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.reachability.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
 
-_TOTAL_LOSS: Final = re.compile(r"\b0*100(\.0*)?%")
+_TOTAL_LOSS: Final = re.compile(r"(?<![\d.])0*100(\.0*)?%")
 
 
 def list_uncompared(changes: Iterable[DeclaredChange], new: Topology) -> Iterator[str]:

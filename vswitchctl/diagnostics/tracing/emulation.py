@@ -77,7 +77,7 @@ def _legs(
 def _at_port(names: HostNames, bridge: str, port: int) -> list[Link]:
     """Return the link of a port. The port of a service has none."""
     owner = names.port_owners.get((bridge, port))
-    return [names.links[owner]] if owner in names.links else []
+    return [names.links[owner]] if owner is not None and owner in names.links else []
 
 
 def _beyond_port(names: HostNames, topology: Topology, bridge: str, port: int, end: str) -> list[Link]:

@@ -23,7 +23,13 @@ def remove_link(draft: Draft) -> None:
 
 def change_link(draft: Draft) -> None:
     if links := draft.document["links"]:
-        toggle(draft.random.choice(links), *draft.random.choice((("cost", 2), ("cost", 5), ("kind", "veth"))))
+        settings = (
+            ("cost", 2),
+            ("cost", 5),
+            ("kind", "veth"),
+            ("emulate", {"rate": "10gbit", "queue": 5000}),
+        )
+        toggle(draft.random.choice(links), *draft.random.choice(settings))
 
 
 def move_uplink(draft: Draft) -> None:
