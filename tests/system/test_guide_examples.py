@@ -36,6 +36,7 @@ ONLY_PLANNED = ("monitored", "on-tunnels", "on-vlans", "rack-trunk", "webshop")
 """The examples that have several hosts."""
 
 NOT_APPLIED = {
+    "delay:": "it needs netem",
     "encryption: wireguard": "it needs the kernel datapath",
     "min_rate:": "it needs the kernel datapath",
     "ovsdb:": "it needs a remote switch",

@@ -39,7 +39,7 @@ nodes:
   up: {kind: uplink, interface: eno1, trunk: {web: 10}}
   mesh: {kind: overlay}
   rack: {kind: lan}
-links: [{ends: ["ns:eth0", br]}]
+links: [{ends: ["ns:eth0", br], emulate: {rate: 1mbit}}]
 qos: {gold: {max_rate: 1mbit, burst: 1mbit, max_pps: 10, min_rate: 1mbit, dscp: ef}}
 groups: {all: {members: ["ns:eth0"]}}
 acls: {web: [{direction: in, action: allow, log: true}]}
