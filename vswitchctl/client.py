@@ -6,14 +6,16 @@ Its methods return the objects of the REST API, and raise the classes of `vswitc
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
 from vswitchctl.api_client.client import Client as ApiClient
+from vswitchctl.api_client.client import quote_name
 from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.api_client.remote import Remote
 from vswitchctl.changes.change_findings import as_warning
@@ -23,7 +25,8 @@ from vswitchctl.model.topology import Link, Topology, link_name
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.events import EventView
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.model.views.inventory import BridgeView
+from vswitchctl.model.views.inventory import BridgeView, TopologyView
+from vswitchctl.model.views.links import LinkHoldView
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
@@ -34,18 +37,20 @@ from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 from vswitchctl.topology import TopologyBuilder, load, load_networkx, to_networkx
-from vswitchctl.topology.document import Document
+from vswitchctl.topology.document import Document, Finding
 from vswitchctl.topology.formats.drawn_graph import OVERRIDDEN_EDGE
-from vswitchctl.topology.formats.networkx_io import require_graph
-from vswitchctl.topology.validate import reading_warnings, validate_submitted
+from vswitchctl.topology.formats.networkx_io import flatten_attributes, require_graph
+from vswitchctl.topology.loading.marked_data import Place, mark
+from vswitchctl.topology.loading.marked_data import Source as MarkedSource
+from vswitchctl.topology.validate import assemble, reading_warnings, validate_submitted
 
 if TYPE_CHECKING:
     import networkx as nx
 
 __all__ = ["Client"]
 
-Source: TypeAlias = "TopologyBuilder | Topology | nx.Graph | Path | str"
-"""A topology, or the path of its file."""
+Source: TypeAlias = "TopologyBuilder | Topology | nx.Graph | Mapping[str, Any] | Path | str"
+"""A topology, the content of its file as a mapping, or the path of the file. A Python file is run."""
 
 V = TypeVar("V", bound=View)
 R = TypeVar("R", bound=BaseModel)
@@ -109,6 +114,24 @@ class Client:
         """Delete a topology, and wait until all hosts have removed it."""
         return _finished(self._api.destroy(name, wait=wait))
 
+    def topologies(self) -> tuple[TopologyView, ...]:
+        with self._all_hosts():
+            return self._api.topologies()
+
+    def link_down(
+        self, topology: str, a: str, b: str, *, number: int = 1, allow_split: bool = False
+    ) -> LinkHoldView:
+        """Hold the link between two nodes down until `link_up`. `number` selects one of parallel links.
+
+        Unless `allow_split` is true, the daemon refuses if a network has no other path.
+        """
+        path = _hold_path(topology, a, b)
+        return self._api.one("PUT", path, LinkHoldView, number=number, allow_split=allow_split)
+
+    def link_up(self, topology: str, a: str, b: str, *, number: int = 1) -> None:
+        """End the hold of a link."""
+        self._api.send("DELETE", _hold_path(topology, a, b), query={"number": number})
+
     def flows(self, **filters: Any) -> tuple[FlowView, ...]:
         """Return flows with their counters. The filters are the parameters of GET /flows.
 
@@ -150,10 +173,11 @@ class Client:
         """Yield the recent events of the daemon's host and then each new one, even after a restart."""
         return self._api.follow({"topology": topology, "kind": kinds}, Reconnect(_print_note))
 
-    def graph(self, name: str) -> nx.MultiGraph:
+    def graph(self, name: str, *, flat: bool = False) -> nx.MultiGraph:
         """Return the applied topology, in which each edge has a `status`, a `reason` and `faults`.
 
-        `faults` has the reasons of the health faults that concern the link or one of its ends.
+        `faults` has the reasons of the health faults that concern the link or one of its ends. With `flat`,
+        lists and mappings become JSON strings, which `nx.write_graphml` needs and `plan` reads too.
         """
         with self._all_hosts():
             detail = self._api.topology(name)
@@ -167,7 +191,7 @@ class Client:
             edge["reason"] = state.reason if state else ""
             parts = {link, *map(Section.NODES.id, edge["ends"]), *map(Section.INTERFACES.id, edge["ends"])}
             edge["faults"] = [fault.reason for fault in faults if fault.entity in parts]
-        return graph
+        return flatten_attributes(graph) if flat else graph
 
     def _list(self, path: str, kind: type[V], **query: Any) -> tuple[V, ...]:
         for name, value in query.items():
@@ -191,6 +215,10 @@ def _print_note(message: str) -> None:
     print(f"note: {escape_line(message)}", file=sys.stderr)
 
 
+def _hold_path(topology: str, a: str, b: str) -> str:
+    return f"/links/{quote_name(topology)}/{quote_name(a)}/{quote_name(b)}/hold"
+
+
 def _load(source: Source) -> Document:
     if isinstance(source, Topology):
         warnings = (finding for finding in validate_submitted(source) if finding.severity == "warning")
@@ -198,13 +226,42 @@ def _load(source: Source) -> Document:
     if isinstance(source, TopologyBuilder):
         document = source.document()
     elif isinstance(source, Path | str):
-        document = load(Path(source))
+        document = _load_file(Path(source))
+    elif isinstance(source, Mapping):
+        document = _load_mapping(source)
     else:
-        document = load_networkx(source)
-        _refuse_overridden_edges(document)
-        return Document(require_graph(document), findings=document.findings)
+        return _load_graph(source)
     _refuse_overridden_edges(document)
     return document
+
+
+def _load_file(path: Path) -> Document:
+    try:
+        return load(path, run_python=True)
+    except OSError as error:
+        raise UserError(f"cannot read the file '{path}': {error.strerror}", "check its path") from error
+
+
+def _load_mapping(data: Mapping[str, Any]) -> Document:
+    source = MarkedSource(Place("topology"))
+    try:
+        source.data = mark(data, source.place)
+    except ValueError as error:
+        source.error(0, (), str(error), "use plain lists and mappings that do not contain themselves")
+    return assemble(source)
+
+
+def _load_graph(graph: nx.Graph) -> Document:
+    import networkx as nx
+
+    if not isinstance(graph, nx.Graph):
+        raise UserError(
+            f"a value of the type '{type(graph).__name__}' is not a topology",
+            "pass a networkx graph, a TopologyBuilder, a dict or the path of a file",
+        )
+    document = load_networkx(graph)
+    _refuse_overridden_edges(document)
+    return Document(require_graph(document), findings=document.findings)
 
 
 def _submitted(document: Document) -> TopologyDocument:
@@ -214,15 +271,14 @@ def _submitted(document: Document) -> TopologyDocument:
 def _with_findings(reply: W, document: Document) -> W:
     """Add the warnings of a document, because the daemon receives only its topology."""
     own: list[str] = [str(warning) for warning in document.warnings]
-    # The daemon repeats some of them, with the request as their place.
-    texts = {_without_place(finding) for finding in own}
-    others: list[str] = [finding for finding in reply.findings if _without_place(finding) not in texts]
+    repeated = tuple(map(_as_daemon_begins, document.warnings))
+    others: list[str] = [finding for finding in reply.findings if not finding.startswith(repeated)]
     return reply.model_copy(update={"findings": (*own, *others)})
 
 
-def _without_place(finding: str) -> str:
-    _, _, text = finding.rpartition(" warning: ")
-    return text
+def _as_daemon_begins(finding: Finding) -> str:
+    """Return the path and the message of a warning as the daemon writes them if it finds the same."""
+    return str(replace(finding, file="request", line=0, remedy=""))
 
 
 def _refuse_overridden_edges(document: Document) -> None:

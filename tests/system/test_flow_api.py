@@ -283,6 +283,40 @@ def test_the_client_reports_the_warnings_of_validate(shared: Stack, tmp_path: Pa
         assert sum("the value is empty" in text for text in client.plan(empty).findings) == 1
 
 
+def test_the_client_takes_dicts_and_programs_and_holds_links(shared: Stack, tmp_path: Path) -> None:
+    interfaces = {"eth0": {"network": "lan"}}
+    nodes: dict[str, Any] = {"d1": {"kind": "bridge"}, "d2": {"kind": "bridge"}}
+    for bridge in ("d1", "d2"):
+        nodes[f"on-{bridge}"] = {"kind": "namespace", "bridge": bridge, "interfaces": interfaces}
+    links = [{"ends": ["d1", "d2"], "kind": "veth", "number": number} for number in (1, 2)]
+    data = {"name": "dict", "networks": {"lan": {}}, "nodes": nodes, "links": links}
+    saved = tmp_path / "saved.graphml"
+    program = tmp_path / "program.py"
+    program.write_text(f"import networkx\ntopology = networkx.read_graphml({str(saved)!r})")
+    with Client(socket=shared.run_dir / "api.sock") as client:
+        client.apply(data)
+        assert "dict" in {topology.name for topology in client.topologies()}
+        assert client.link_down("dict", "d1", "d2", number=2).held
+        with pytest.raises(UserError, match="would split"):
+            client.link_down("dict", "d1", "d2")
+        assert client.link_down("dict", "d1", "d2", allow_split=True).splits == ("lan",)
+        nx.write_graphml(client.graph("dict", flat=True), saved)
+        for number in (1, 2):
+            client.link_up("dict", "d1", "d2", number=number)
+            assert not shared.get(f"/links/dict/d1/d2/hold?number={number}")["held"]
+        for source in (saved, program, client.graph("dict", flat=True), client.graph("dict")):
+            plan = client.plan(source)
+            assert plan.findings == ()
+            assert plan.declared is not None and not plan.declared.changes
+        with pytest.raises(InvalidTopology, match="nodse"):
+            client.plan({"name": "dict", "nodse": {}})
+        with pytest.raises(UserError, match="'list' is not a topology"):
+            client.plan([data])  # type: ignore[arg-type]
+        with pytest.raises(UserError, match="absent"):
+            client.plan(tmp_path / "absent.py")
+        client.destroy("dict")
+
+
 def test_a_filter_reads_each_match_as_it_is_printed(stats: Stats) -> None:
     for match in {flow["match"] for flow in stats.stack.get("/flows?bridge=br0")}:
         found = stats.http.get("/flows", params={"bridge": "br0", "match": match, "fields": "match"})

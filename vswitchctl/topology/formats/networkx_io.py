@@ -123,7 +123,13 @@ def dump_graphml(topology: Topology) -> str:
 
     Lists and mappings are encoded as JSON strings.
     """
-    graph = to_networkx(topology)
+    import networkx as nx
+
+    return "\n".join(nx.generate_graphml(flatten_attributes(to_networkx(topology)))) + "\n"
+
+
+def flatten_attributes(graph: nx.MultiGraph) -> nx.MultiGraph:
+    """Return a copy of a graph whose lists and mappings are JSON strings, because GraphML has neither."""
     import networkx as nx
 
     flat = nx.MultiGraph(**{key: _encode_attribute(value) for key, value in graph.graph.items()})
@@ -131,7 +137,7 @@ def dump_graphml(topology: Topology) -> str:
     flat.add_edges_from(
         (a, b, key, _encode_attributes(data)) for a, b, key, data in graph.edges(keys=True, data=True)
     )
-    return "\n".join(nx.generate_graphml(flat)) + "\n"
+    return flat
 
 
 def _as_json(data: Any, indent: int | None = None) -> str:
