@@ -65,12 +65,14 @@ def _print_rows(columns: tuple[str, ...], rows: list[tuple[str, ...]], views: Se
 def _meter_row(view: MeterView) -> tuple[str, ...]:
     limit = f"{view.limits} {view.direction}: " if view.limits else ""
     unit = {"kbps": "kbit", "pps": "packets"}.get(view.unit, "")
+    if len(view.bands) > 1:
+        unit = ""  # The row then shows the whole configuration.
     return (
         view.bridge,
         str(view.id),
         "foreign" if view.foreign else split_entity(view.entity).name,
         f"{limit}{view.rate} {unit}/s" if unit else view.config,
-        f"{view.burst} {unit}" if unit else "",
+        f"{view.burst} {unit}" if unit and view.burst else "",
         str(view.packets),
         str(view.dropped_packets),
         view.source or "",

@@ -48,7 +48,13 @@ class Names:
 
 
 _VLAN_ID_MASK = 0xFFF
-_ETHERTYPE_NAMES = {hex(ETH_TYPE_IPV4): "IPv4", f"{ETH_TYPE_ARP:#x}": "ARP", hex(ETH_TYPE_IPV6): "IPv6"}
+_ETHERTYPE_NAMES = {
+    hex(ETH_TYPE_IPV4): "IPv4",
+    f"{ETH_TYPE_ARP:#x}": "ARP",
+    hex(ETH_TYPE_IPV6): "IPv6",
+    "0x8847": "MPLS",
+    "0x88cc": "LLDP",
+}
 _PROTOCOLS = {"1": "ICMP", "6": "TCP", "17": "UDP", "58": "ICMPv6", "132": "SCTP"}
 _PROTOCOL_KEYWORDS = {
     "ip": "IPv4", "ipv6": "IPv6", "arp": "ARP", "icmp": "ICMP", "icmp6": "ICMPv6", "tcp": "TCP over IPv4",
@@ -79,15 +85,14 @@ def table_word(number: int) -> str:
 def match_words(text: str, names: Names) -> str:
     """Translate a match from ovs-ofctl syntax into words, such as 'network red-web, to MAC 02:...'."""
     words = []
-    for part in text.split(","):
-        if part:
-            name, _, value = part.partition("=")
-            words.append(_field_words(name, value, names))
+    for part in split_actions(text):
+        name, _, value = part.partition("=")
+        words.append(field_words(name, value, names))
     distinct_words = dict.fromkeys(word for word in words if word)
     return ", ".join(distinct_words) or "anything"
 
 
-def _field_words(name: str, value: str, names: Names) -> str:
+def field_words(name: str, value: str, names: Names) -> str:
     if name.startswith("reg") or name == "metadata":
         return _register_words(name, value, names)
     if name == "in_port":
@@ -277,6 +282,11 @@ def _punt_words(number: int) -> str:
 
 
 def _vlan_words(value: str) -> str:
+    mask = _parse_number(value.partition("/")[2] or "0xffff")
+    if _parse_number(value) and not mask & _VLAN_ID_MASK:
+        return "any VLAN"
+    if mask & _VLAN_ID_MASK not in (0, _VLAN_ID_MASK):
+        return f"VLAN bits {value}"
     return f"VLAN {_parse_number(value) & _VLAN_ID_MASK}" if _parse_number(value) else "untagged"
 
 

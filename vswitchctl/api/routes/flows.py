@@ -24,13 +24,11 @@ from vswitchctl.api.pagination import (
     wants_lines,
 )
 from vswitchctl.api.roles import access
-from vswitchctl.diagnostics.flows.would_match import ALIASES
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
-from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("flows", "/flows")
@@ -222,7 +220,7 @@ async def _query(
         sort=sort or "table",
         limit=limit,
         window=window,
-        has=tuple(map(_field_name, has or ())),
+        has=tuple(has or ()),
     )
     if cursor is not None and sort not in (None, "table"):
         raise UserError(
@@ -230,13 +228,6 @@ async def _query(
             "omit the parameter `sort`",
         )
     return FlowParameters(query, requested_sort=sort, cursor=cursor, bridges=bridge or [], ports=port or [])
-
-
-def _field_name(text: str) -> str:
-    name = ALIASES.get(text, text)
-    if name not in FIELDS:
-        raise UserError(f"'{text}' is not a match field", suggest_name(text, list(FIELDS), "the fields are:"))
-    return name
 
 
 @router.get(
@@ -364,8 +355,9 @@ def ofctl_line(view: FlowView) -> str:
         for name, seconds in (("idle_timeout", view.idle_timeout), ("hard_timeout", view.hard_timeout))
         if seconds
     )
+    flags = "".join(f" {flag}" for flag in view.flags)
     match = f",{view.match}" if view.match else ""
     return (
         f" cookie={view.cookie}, duration={view.age:.3f}s, table={view.table_id}, n_packets={view.packets},"
-        f" n_bytes={view.bytes},{timeouts} priority={view.priority}{match} actions={view.actions}"
+        f" n_bytes={view.bytes},{timeouts}{flags} priority={view.priority}{match} actions={view.actions}"
     )

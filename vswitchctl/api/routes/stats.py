@@ -24,7 +24,7 @@ from vswitchctl.api.problems import http_problem
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.datapath_ids import PRINTED_DPID
-from vswitchctl.model.views.switch_stats import StatsFilter
+from vswitchctl.model.views.switch_stats import FLOW_KINDS, StatsFilter
 from vswitchctl.model.views.tokens import Role
 
 router = noun_router(prefix="/stats", below="")
@@ -53,7 +53,7 @@ async def read_filtered(
     request: Request, kind: str, path: str, host: HostDep, waiting: WaitingDep, body: AnyBody = None
 ) -> Response:
     """Read the flows that match the filter in the body of a POST. Refuse every other request."""
-    if request.method != "POST" or kind not in ("flow", "aggregateflow"):
+    if request.method != "POST" or kind not in (*FLOW_KINDS, "aggregateflow"):
         return await refuse_write()
     wanted = _parse_filter(body)
     return await in_thread(waiting, lambda: _answer(host, kind, path, wanted))

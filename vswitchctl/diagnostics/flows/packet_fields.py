@@ -8,14 +8,10 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import product
 
-from vswitchctl.diagnostics.flows.would_match import (
-    ALIASES,
-    PROTOCOLS,
-    KnownFields,
-    MaskedValue,
-    known_fields,
-)
+from vswitchctl.diagnostics.flows.field_names import PROTOCOLS, Protocol, find_protocol, resolve_name
+from vswitchctl.diagnostics.flows.would_match import KnownFields, MaskedValue, known_fields
 from vswitchctl.errors import UserError
+from vswitchctl.pipeline.field_catalog import ALIASES
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.pipeline.registers import REGISTERS
 
@@ -52,7 +48,7 @@ def parse_headers(text: str) -> Headers:
     for word in words:
         if word not in protocols:
             name, _, value = word.partition("=")
-            name = _canonical_field_name(name, value, protocols)
+            name = _canonical_field_name(name, value, find_protocol(words))
             if name in _PORT_FIELDS:
                 with suppress(ValueError):
                     value = str(int(value, 0))  # Write layer 4 port numbers in decimal, as conntrack does.
@@ -76,22 +72,18 @@ def split_in_port(text: str) -> tuple[str, str]:
     return ",".join(other_words), ports[0] if ports else ""
 
 
-def _canonical_field_name(name: str, value: str, protocols: set[str]) -> str:
-    name = ALIASES.get(name, name)
-    if name == "vlan":
-        name = "dl_vlan"
-    if name in ("nw_src", "nw_dst") and ":" in value:
-        name = name.replace("nw", "ipv6")
-    if name in ("tp_src", "tp_dst"):
-        # `known_fields` has already rejected these fields unless the packet has one of these protocols.
-        transport = next(
-            word for word in ("tcp", "udp", "sctp") if word in protocols or f"{word}6" in protocols
-        )
-        name = name.replace("tp", transport)
+def _canonical_field_name(name: str, value: str, protocol: Protocol) -> str:
+    name = resolve_name(name, value, protocol)
     if name in REGISTERS or name.startswith(_METADATA_PREFIXES):
         raise UserError(
             f"field '{name}' is not a packet header",
             "to set the conntrack state, use --ct-state, --established or --connection",
+        )
+    if name not in FIELDS and name != "dl_vlan":
+        raise UserError(
+            f"a trace cannot follow a packet with '{name}'",
+            "describe it with the headers of Ethernet, ARP and IP, and write dl_vlan and ip_dscp for its "
+            "VLAN and its DSCP",
         )
     if "/" in value:
         raise UserError(

@@ -14,14 +14,14 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.would_match import (
     ALL_BITS,
-    FIELD_ID_BITS,
     KnownFields,
     oxm_fields,
     would_match,
 )
 from vswitchctl.model.flow import FlowKey, FlowValue, priority, table_id
 from vswitchctl.pipeline.actions import conjunction
-from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
+from vswitchctl.pipeline.field_catalog import ALL_FIELDS, FIELD_ID_BITS
+from vswitchctl.pipeline.fields import CONJ_ID
 
 FieldMatches = Mapping[int, tuple[int, int]]
 """The match of a flow: a (value, mask) pair for each field, keyed by OXM class and field number."""
@@ -31,7 +31,7 @@ _MATCH_OFFSET = 3
 
 _FULL_MASKS = {
     header & FIELD_ID_BITS: field.full
-    for field in FIELDS.values()
+    for field in ALL_FIELDS.values()
     for header in (field.header, field.action_header)
 }
 _CONJ_ID = CONJ_ID.header & FIELD_ID_BITS

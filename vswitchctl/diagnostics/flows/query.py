@@ -9,16 +9,17 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from vswitchctl.diagnostics.flows.field_names import fields_named
 from vswitchctl.diagnostics.flows.names import HostNames, Scope
 from vswitchctl.diagnostics.flows.packet_hits import find_hit_flows
 from vswitchctl.diagnostics.flows.would_match import (
     ALL_BITS,
-    FIELD_ID_BITS,
     KnownFields,
     known_fields,
     oxm_fields,
     would_match,
 )
+from vswitchctl.drivers.openflow.foreign_actions import foreign_action_text
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.entity_id import EntityId
@@ -28,11 +29,13 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline import cookies
-from vswitchctl.pipeline.actions import load
+from vswitchctl.pipeline.actions import encoded, load, output
 from vswitchctl.pipeline.app import installed_tables
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.pipeline.fields import FIELDS, IN_PORT
+from vswitchctl.pipeline.field_catalog import FIELD_ID_BITS
+from vswitchctl.pipeline.fields import IN_PORT
 from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words
+from vswitchctl.pipeline.foreign_descriptions import foreign_action_words, foreign_match_words
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -47,6 +50,9 @@ _MATCH = slice(3, None)
 _COOKIE = slice(0, 8)
 _COOKIE_OWNER = slice(0, 6)
 _COOKIE_RULE = slice(6, 8)
+
+_OUTPUT_UP_TO_PORT = 8
+"""An output action has its type, its length and its port in this many bytes."""
 
 FlowTest = Callable[[FlowKey, bytes], bool]
 """A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
@@ -99,6 +105,7 @@ class Selection:
         self._packet_fields: KnownFields = (
             {} if query.packet is None else known_fields([query.packet], whole=True)
         )
+        self._field_tests = [_build_field_test(name) for name in query.has]
         name_lookups = (
             (query.tenant, names.tenant),
             (query.network, names.network),
@@ -137,9 +144,12 @@ class Selection:
             tests.append(_build_cookie_test(*self._cookie))
         if self._query.rule is not None:
             tests.append(_build_rule_test(self._query.rule, self._names.intent[topology]))
-        tests += [_build_scope_test(scope, bridge, topology) for scope in self._scopes]
+        if self._names.bridge(bridge).controller:
+            tests += [_build_port_test(scope.ports.get(bridge, frozenset())) for scope in self._scopes]
+        else:
+            tests += [_build_scope_test(scope, bridge, topology) for scope in self._scopes]
         tests += [_build_match_test(fields) for fields in (self._match_fields, self._packet_fields) if fields]
-        tests += [_build_field_test(name) for name in self._query.has]
+        tests += self._field_tests
         if self._packet_fields and flows is not None:
             tests.append(self._build_hit_test(flows))
         return _combine_tests(tests)
@@ -229,10 +239,10 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
     acl_prefixes = set[bytes]()
     acl_rule_cookies = set[bytes]()
     for acl_rule in cookies.rules_of(stored.topology, stored.places):
-        encoded = acl_rule.cookie.to_bytes(8, "big")
-        acl_prefixes.add(encoded[_COOKIE_OWNER])
+        rule_cookie = acl_rule.cookie.to_bytes(8, "big")
+        acl_prefixes.add(rule_cookie[_COOKIE_OWNER])
         if acl_rule.number == number:
-            acl_rule_cookies.add(encoded)
+            acl_rule_cookies.add(rule_cookie)
     # On a router, a rule number can refer to a route, a floating IP or a port forward.
     router_rule_ids = {number, FLOATING_RULE + number, FORWARD_RULE + number}
     encoded_rule_ids = {
@@ -262,8 +272,8 @@ def _build_match_test(known: KnownFields) -> FlowTest:
 
 
 def _build_field_test(name: str) -> FlowTest:
-    wanted = FIELDS[name].header & FIELD_ID_BITS
-    return lambda key, value: any(header == wanted for header, _, _ in oxm_fields(key[_MATCH]))
+    wanted = {field.header & FIELD_ID_BITS for field in fields_named(name)}
+    return lambda key, value: any(header in wanted for header, _, _ in oxm_fields(key[_MATCH]))
 
 
 def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
@@ -297,6 +307,19 @@ def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
             if mask & id_bits and (matched_value & id_bits) in wanted_ids:
                 return True
         return False
+
+    return test
+
+
+def _build_port_test(ports: frozenset[int]) -> FlowTest:
+    """Return a filter for the flows of a user's controller that match on one of the ports or output to it."""
+    in_port = IN_PORT.header & FIELD_ID_BITS
+    outputs = [encoded(output(port))[:_OUTPUT_UP_TO_PORT] for port in ports]
+
+    def test(key: FlowKey, value: bytes) -> bool:
+        if any(field_id == in_port and port in ports for field_id, port, _ in oxm_fields(key[_MATCH])):
+            return True
+        return any(action in value for action in outputs)
 
     return test
 
@@ -403,7 +426,7 @@ class FlowViewer:
     _action_texts: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def view(self, found: FoundFlow) -> FlowView:
-        decoded = describe(Flow(found.flow.key, found.flow.value))
+        decoded = describe(Flow(found.flow.key, found.flow.value), foreign_action_text)
         names = self._names_by_bridge.get(found.bridge)
         if names is None:
             names = self.names.of_bridge(found.bridge)
@@ -413,13 +436,14 @@ class FlowViewer:
         if cookies.is_learned(decoded.cookie):
             owner = self._learned_from(found.bridge, decoded.actions_text)
         packet_rate, byte_rate = rates(found, self.before)
-        action_description = self._describe_actions(found.bridge, decoded.actions_text)
         table = decoded.table_name
-        words = f"{match_words(decoded.match_text, names)} → {action_description}"
+        describe_match = match_words
         if self.names.bridges[found.bridge].controller:  # Our names for tables and registers do not apply.
             table = str(found.flow.key[_TABLE])
-            words = f"{decoded.match_text or 'any packet'} → {decoded.actions_text}"
+            describe_match = foreign_match_words
             owner = None
+        action_description = self._describe_actions(found.bridge, decoded.actions_text)
+        words = f"{describe_match(decoded.match_text, names)} → {action_description}"
         return FlowView(
             host=self.names.host,
             bridge=found.bridge,
@@ -440,6 +464,7 @@ class FlowViewer:
             age=round(found.flow.seconds, 3),
             idle_timeout=decoded.idle_timeout,
             hard_timeout=decoded.hard_timeout,
+            flags=decoded.flags,
             drift=found.drift,
         ).at(found.flow.key[_MATCH])
 
@@ -449,7 +474,8 @@ class FlowViewer:
         if key not in self._action_texts:
             if len(self._action_texts) >= MAX_CACHED_TEXTS:
                 self._action_texts.clear()
-            self._action_texts[key] = action_words(actions, self._names_by_bridge[bridge])
+            in_words = foreign_action_words if self.names.bridges[bridge].controller else action_words
+            self._action_texts[key] = in_words(actions, self._names_by_bridge[bridge])
         return self._action_texts[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:

@@ -7,11 +7,18 @@ from functools import partial
 from typing import Any
 
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.drivers.openflow.foreign_actions import foreign_action_text
 from vswitchctl.drivers.openflow.groups import Bucket
 from vswitchctl.drivers.openflow.ryu_stats import FlowSelection, read_stats
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.flow_structure import action_list
-from vswitchctl.model.views.switch_stats import BucketView, FlowGroupView, PortCountersView, StatsFilter
+from vswitchctl.model.views.switch_stats import (
+    FLOW_KINDS,
+    BucketView,
+    FlowGroupView,
+    PortCountersView,
+    StatsFilter,
+)
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.reconcile.handle import LoopHandle
 
@@ -73,7 +80,7 @@ class SwitchStatsService:
                 "list the IDs with /stats/switches, and add ?host=NAME for another host",
             )
         read = partial(self._loop.at(bridge).openflow.ask, bridge)
-        if kind == "flow" and not numbers:
+        if kind in FLOW_KINDS and not numbers:
             return read(FlowSelection(wanted).flows)
         if kind == "aggregateflow" and not numbers:
             return read(FlowSelection(wanted).aggregate)
@@ -91,7 +98,7 @@ def _bucket_view(bucket: Bucket) -> BucketView:
         weight=bucket.weight,
         watch_port=bucket.watch_port,
         watch_group=bucket.watch_group,
-        actions=action_list(actions_text(bucket.actions)),
+        actions=action_list(actions_text(bucket.actions, foreign_action_text)),
         packets=bucket.packets,
         bytes=bucket.octets,
     )

@@ -1,61 +1,47 @@
 """Check whether a flow can match a partly specified packet, such as 'tcp,tcp_dst=80'.
 
-Unspecified fields can have any value. Field names come from ovs-fields(7) or from vswitchctl's registers.
+Unspecified fields can have any value. `field_names.py` has the names of the fields.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.flows.field_names import (
+    ALL_PROTOCOLS,
+    FIELD_NAMES,
+    find_protocol,
+    resolve_name,
+)
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import OFPP_LOCAL
-from vswitchctl.pipeline.field_text import FRAGMENTS, is_ipv4, is_ipv6
+from vswitchctl.pipeline.field_catalog import ALL_FIELDS, ETH_TYPE_RARP, FIELD_ID_BITS, OVERLAYS
+from vswitchctl.pipeline.field_text import FRAGMENTS, PORT_FIELDS, RESERVED_PORTS, is_ipv4, is_ipv6
 from vswitchctl.pipeline.fields import EXPERIMENTER, FIELDS, HAS_MASK, Field
+from vswitchctl.pipeline.flow_descriptions import split_actions
 from vswitchctl.pipeline.registers import REGISTERS
 from vswitchctl.topology.similar_names import suggest_name
-
-ALIASES = {
-    "eth_src": "dl_src",
-    "eth_dst": "dl_dst",
-    "eth_type": "dl_type",
-    "ip_src": "nw_src",
-    "ip_dst": "nw_dst",
-    "ip_proto": "nw_proto",
-    "ip_ttl": "nw_ttl",
-    "ip_ecn": "nw_ecn",
-    "nw_frag": "ip_frag",
-    "tunnel_id": "tun_id",
-    "icmp6_type": "icmpv6_type",
-    "icmp6_code": "icmpv6_code",
-}
-"""`ALIASES` maps each alternative field name to the name that vswitchctl uses."""
-
-_TCP = f.PROTO_TCP
-_UDP = f.PROTO_UDP
-_SCTP = f.PROTO_SCTP
-PROTOCOLS: dict[str, tuple[int, int | None]] = {
-    "ip": (f.ETH_TYPE_IPV4, None),
-    "ipv4": (f.ETH_TYPE_IPV4, None),
-    "ipv6": (f.ETH_TYPE_IPV6, None),
-    "arp": (f.ETH_TYPE_ARP, None),
-    "icmp": (f.ETH_TYPE_IPV4, f.PROTO_ICMP),
-    "icmp6": (f.ETH_TYPE_IPV6, f.PROTO_ICMPV6),
-    "tcp": (f.ETH_TYPE_IPV4, _TCP),
-    "tcp6": (f.ETH_TYPE_IPV6, _TCP),
-    "udp": (f.ETH_TYPE_IPV4, _UDP),
-    "udp6": (f.ETH_TYPE_IPV6, _UDP),
-    "sctp": (f.ETH_TYPE_IPV4, _SCTP),
-    "sctp6": (f.ETH_TYPE_IPV6, _SCTP),
-}
-"""Each protocol keyword of ovs-fields(7) stands for an EtherType and, optionally, an IP protocol."""
 
 CT_FLAGS = {
     name: 1 << bit for bit, name in enumerate(("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat"))
 }
 """`CT_FLAGS` maps the name of each ct_state flag to its bit (ovs-fields(7))."""
+
+_TCP_FLAGS = ("fin", "syn", "rst", "psh", "ack", "urg", "ece", "cwr", "ns", "[200]", "[400]", "[800]")
+_FLAGS_BY_FIELD = {
+    "ct_state": CT_FLAGS,
+    "tcp_flags": {name: 1 << bit for bit, name in enumerate(_TCP_FLAGS)},
+    "tun_flags": {"oam": 1},
+}
+
+_PORT_NUMBERS = {name: number for number, name in RESERVED_PORTS.items()}
+_PACKET_TYPE = re.compile(r"\((\w+),(\w+)\)")
+
+_NO_VLAN = ("0xffff", "65535", "0x0000")
+"""The values of dl_vlan for a frame without a tag, as OpenFlow 1.0 and Ryu's ofctl_v1_3 write them."""
 
 VID_PRESENT = 0x1000
 """This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
@@ -65,9 +51,6 @@ _MAC_BYTES = 6
 
 ALL_BITS = -1
 """This mask selects every bit of a field of any width."""
-
-FIELD_ID_BITS = ~0x1FF
-"""These bits of an OXM header identify the field. The lowest nine hold the mask flag and the length."""
 
 
 class MaskedValue(NamedTuple):
@@ -93,10 +76,10 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     If `whole` is true, unspecified fields get defaults: no VLAN tag, no fragmentation and a new connection.
     """
     fields: _PossibleValues = {}
-    words = [word.strip() for text in texts for word in text.split(",") if word.strip()]
-    ip_protocol = _first_ip_protocol(words)
+    words = [word.strip() for text in texts for word in split_actions(text) if word.strip()]
+    protocol = find_protocol(words)
     for word in words:
-        if word in PROTOCOLS:
+        if word in ALL_PROTOCOLS:
             _restrict_protocol(fields, word)
             continue
         name, equals, text = word.partition("=")
@@ -105,10 +88,12 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
                 f"'{word}' does not have the form FIELD=VALUE",
                 "write a field such as ip_dst=10.1.0.5, or a protocol name such as tcp",
             )
-        field, value = _parse_field(name, text, ip_protocol)
-        _restrict_field(fields, field, (value,))
-    for field in list(fields):
-        _add_prerequisites(fields, field)
+        for field, value in _parse_field(resolve_name(name, text, protocol), text):
+            _restrict_field(fields, field, (value,))
+    # RARP has the fields of ARP, whose prerequisite names only the EtherType of ARP.
+    if protocol.ether_type != ETH_TYPE_RARP:
+        for field in list(fields):
+            _add_prerequisites(fields, field)
     if whole:
         _add_defaults(fields)
     # A field can have two OXM headers, so its values are listed under both.
@@ -119,17 +104,8 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     }
 
 
-def _first_ip_protocol(words: Iterable[str]) -> int | None:
-    """Return the IP protocol of the first protocol keyword, which decides what tp_src and tp_dst mean."""
-    for word in words:
-        if word in PROTOCOLS:
-            _, ip_protocol = PROTOCOLS[word]
-            return ip_protocol
-    return None
-
-
 def _restrict_protocol(fields: _PossibleValues, keyword: str) -> None:
-    ether_type, ip_protocol = PROTOCOLS[keyword]
+    ether_type, ip_protocol = ALL_PROTOCOLS[keyword]
     _restrict_field(fields, f.ETH_TYPE, (MaskedValue(ether_type, f.ETH_TYPE.full),))
     if ip_protocol is not None:
         _restrict_field(fields, f.IP_PROTO, (MaskedValue(ip_protocol, f.IP_PROTO.full),))
@@ -195,49 +171,46 @@ def _add_prerequisites(fields: _PossibleValues, field: Field) -> None:
         )
 
 
-def _parse_field(name: str, text: str, protocol: int | None) -> tuple[Field, MaskedValue]:
-    """Parse a field name and its value, and return the field and the masked value."""
+def _parse_field(name: str, text: str) -> Iterator[tuple[Field, MaskedValue]]:
+    """Parse the value of a field, and yield each field of a flow that it concerns with its part."""
     if name in REGISTERS:
         bits = REGISTERS[name]
         value, mask = _parse_masked_integer(name, text, bits.width)
-        return bits.field, MaskedValue(value << bits.offset, mask << bits.offset)
-    if name in ("vlan", "dl_vlan"):
-        value, mask = _parse_masked_integer(name, text, _VID_BITS)
-        return f.VLAN_VID, MaskedValue(value | VID_PRESENT, mask | VID_PRESENT)
-    if name in ("tp_src", "tp_dst"):
-        name = _port_field(name, protocol)
-    name = ALIASES.get(name, name)
-    if name in ("nw_src", "nw_dst") and ":" in text:
-        name = name.replace("nw", "ipv6")
-    field = FIELDS.get(name)
-    if field is None:
-        names = sorted({*FIELDS, *ALIASES, *REGISTERS})
+        yield bits.field, MaskedValue(value << bits.offset, mask << bits.offset)
+    elif name in ("dl_vlan", "vlan_vid"):
+        yield f.VLAN_VID, _parse_vlan(name, text)
+    elif name in OVERLAYS:
+        value, mask = _parse_value(ALL_FIELDS[name], text)
+        for field, offset in OVERLAYS[name]:
+            yield field, MaskedValue((value >> offset) & field.full, (mask >> offset) & field.full)
+    elif name in ALL_FIELDS:
+        yield ALL_FIELDS[name], _parse_value(ALL_FIELDS[name], text)
+    else:
         raise UserError(
             f"field '{name}' is unknown",
-            suggest_name(name, names, "use one of these fields:")
+            suggest_name(name, sorted({*FIELD_NAMES, *REGISTERS}), "use one of these fields:")
             or "for the fields and their formats, run: man ovs-fields",
         )
-    return field, _parse_value(field, text)
 
 
-def _port_field(name: str, protocol: int | None) -> str:
-    words = {_TCP: "tcp", _UDP: "udp", _SCTP: "sctp"}
-    if protocol not in words:
-        direction = name.removeprefix("tp_")
-        raise UserError(
-            f"field {name} requires a protocol (TCP, UDP or SCTP)",
-            f"use the field tcp_{direction} or udp_{direction} instead",
-        )
-    return name.replace("tp", words[protocol], 1)
+def _parse_vlan(name: str, text: str) -> MaskedValue:
+    """Parse a VLAN ID. As in Ryu, a decimal number implies a tag, and a hexadecimal one can state it."""
+    if name == "dl_vlan" and text in _NO_VLAN:
+        return MaskedValue(0, f.VLAN_VID.full)
+    is_plain_id = name == "dl_vlan" and text.isdecimal()
+    stated = _parse_masked_integer(name, text, _VID_BITS if is_plain_id else f.VLAN_VID.bits)
+    if name == "vlan_vid":
+        implies_tag = text.isdecimal() and stated.value > 0
+    else:
+        implies_tag = "/" not in text or not stated.mask & VID_PRESENT
+    return MaskedValue(stated.value | VID_PRESENT, stated.mask | VID_PRESENT) if implies_tag else stated
 
 
 def _parse_value(field: Field, text: str) -> MaskedValue:
     try:
-        fragment = _parse_fragment(text) if field.name == "ip_frag" else None
-        if fragment is not None:
-            return fragment
-        if field is f.CT_STATE and not text[0].isdigit():
-            return _parse_ct_state(text)
+        named = _parse_named_value(field, text)
+        if named is not None:
+            return named
         if field.length == _MAC_BYTES:
             return _parse_mac(text)
         if is_ipv4(field):
@@ -248,8 +221,22 @@ def _parse_value(field: Field, text: str) -> MaskedValue:
         raise UserError(
             f"{field.name}={text}: {error}", "for the fields and their formats, run: man ovs-fields"
         ) from error
-    is_local_port = field is f.IN_PORT and text.upper() == "LOCAL"
-    return _parse_masked_integer(field.name, str(OFPP_LOCAL) if is_local_port else text, field.bits)
+    return _parse_masked_integer(field.name, text, field.bits)
+
+
+def _parse_named_value(field: Field, text: str) -> MaskedValue | None:
+    """Parse a value that has a notation of its own, such as flags or a reserved port. Else return None."""
+    if field.name == "ip_frag":
+        return _parse_fragment(text)
+    if field.name in _FLAGS_BY_FIELD and not text[0].isdigit():
+        return _parse_flags(text, _FLAGS_BY_FIELD[field.name])
+    if field.name in PORT_FIELDS and text.upper() in _PORT_NUMBERS:
+        return MaskedValue(_PORT_NUMBERS[text.upper()], field.full)
+    packet_type = _PACKET_TYPE.fullmatch(text)
+    if field.name == "packet_type" and packet_type:
+        namespace, number = packet_type.groups()
+        return MaskedValue((int(namespace, 0) << 16) | int(number, 0), field.full)
+    return None
 
 
 def _parse_address(
@@ -269,14 +256,14 @@ def _parse_fragment(text: str) -> MaskedValue | None:
     return matches[0] if matches else None
 
 
-def _parse_ct_state(text: str) -> MaskedValue:
-    """Parse a ct_state such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
+def _parse_flags(text: str, flags: Mapping[str, int]) -> MaskedValue:
+    """Parse flags such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
     value = 0
     mask = 0
     # Put a space before each sign, so that '+trk-inv' is split into '+trk' and '-inv'.
     spaced = text.replace("|", "+").replace("+", " +").replace("-", " -")
     for word in spaced.split():
-        bit = CT_FLAGS[word.lstrip("+-")]
+        bit = flags[word.lstrip("+-")]
         mask |= bit
         if not word.startswith("-"):
             value |= bit

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.packet_fields import (
     headers_to_known_fields,
     split_in_port,
 )
-from vswitchctl.diagnostics.flows.would_match import FIELD_ID_BITS, KnownFields, known_fields
+from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields
 from vswitchctl.diagnostics.tracing.entry import Sender, endpoint_on_other_host, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.packet import address_of
@@ -22,6 +22,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.datapath_text import (
     Ports,
 )
+from vswitchctl.pipeline.field_catalog import FIELD_ID_BITS
 
 _ETHERTYPE_KEYWORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
 

@@ -33,7 +33,7 @@ from vswitchctl.drivers.openflow.program import error_text
 from vswitchctl.drivers.openflow.session import PROTOCOL_ERRORS
 from vswitchctl.drivers.openflow.wire import VERSION, MessageType, message
 from vswitchctl.errors import ApplyError, NotFound, UserError
-from vswitchctl.model.views.switch_stats import StatsFilter
+from vswitchctl.model.views.switch_stats import FLOW_KINDS, StatsFilter
 from vswitchctl.runtime.memo import function_cache
 
 Entry = dict[str, Any]
@@ -109,9 +109,11 @@ def _read_with_properties(
     return [_without_properties(entry) for entry in entries]
 
 
-def _read_queue_config(channel: Channel, *numbers: int | None) -> list[Entry]:
-    queues = _Datapath(channel, VERSION).call(ofctl_v1_4.get_queue_desc, *numbers)
-    return _queues_by_port(queues)
+def _read_queue_config(channel: Channel, port: int | None = None) -> list[Entry]:
+    """Return the one entry that OpenFlow 1.3 has for the port in the request, or for the port ANY."""
+    queues = _Datapath(channel, VERSION).call(ofctl_v1_4.get_queue_desc, port)
+    asked = ofctl_v1_3.UTIL.ofp_port_to_user(ofp.OFPP_ANY if port is None else port)
+    return [{"port": asked, "queues": [_describe_queue(queue) for queue in queues]}]
 
 
 def _describe_groups(channel: Channel) -> list[Entry]:
@@ -139,13 +141,9 @@ def _without_properties(entry: Entry) -> Entry:
     return {key: value for key, value in entry.items() if key not in ("type", "length")}
 
 
-def _queues_by_port(queues: list[Entry]) -> list[Entry]:
-    ports: dict[int, list[Entry]] = {}
-    for queue in queues:
-        port = queue["port_no"]
-        rates = [{"property": part["type"], "rate": part["rate"]} for part in queue["properties"]]
-        ports.setdefault(port, []).append({"port": port, "queue_id": queue["queue_id"], "properties": rates})
-    return [{"port": port, "queues": entries} for port, entries in ports.items()]
+def _describe_queue(queue: Entry) -> Entry:
+    rates = [{"property": part["type"], "rate": part["rate"]} for part in queue["properties"]]
+    return {"port": queue["port_no"], "queue_id": queue["queue_id"], "properties": rates}
 
 
 _READERS = {
@@ -172,7 +170,7 @@ def read_stats(channel: Channel, kind: str, numbers: Sequence[int | None]) -> An
     """Return what /stats/KIND has for a bridge. `numbers` selects a port, a queue, a meter or a group."""
     reader = _READERS.get(kind)
     if reader is None:
-        known = ", ".join(sorted([*_READERS, "switches", "flow", "aggregateflow"]))
+        known = ", ".join(sorted([*_READERS, "switches", *FLOW_KINDS, "aggregateflow"]))
         raise NotFound(f"OpenFlow 1.3 has no statistics named '{kind}'", f"use one of these: {known}")
     if len(numbers) > reader.max_numbers:
         raise NotFound(f"the path has too many parts for /stats/{kind}", "remove the last part")

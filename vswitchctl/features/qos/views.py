@@ -21,7 +21,7 @@ from vswitchctl.model.views.connections import (
     QueueView,
 )
 from vswitchctl.model.views.entities import QosView
-from vswitchctl.pipeline.meters import meter_parts, meter_text
+from vswitchctl.pipeline.meters import meter_bands, meter_parts, meter_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.number_holders import entities_by_meter, networks_by_tag
 
@@ -59,6 +59,10 @@ def meter_views(
     entities = entities_by_meter(stored) if stored else {}
     networks = networks_by_tag(stored) if stored else {}
     for identifier, value in sorted(meters.items()):
+        count = counts.get(identifier, NO_COUNT)
+        if names.bridge(bridge).controller or not is_ours(identifier):  # A controller may use any ID.
+            yield _build_meter_view(bridge, identifier, value, count, foreign=True)
+            continue
         # Our meter IDs come in blocks of SLOTS. The block's number identifies a port, or for a limit on
         # packet-ins the tag of a network. The slot within a port's block says what the meter limits.
         number, slot = divmod(identifier - OURS.start, SLOTS)
@@ -71,7 +75,7 @@ def meter_views(
             entity = Section.TENANTS.id(tenant) if tenant else ""
             direction = "out"
             limits = "packet-ins"
-        elif is_ours(identifier):
+        else:
             entity = entities.get(number, "")
             if slot < len(METER_SLOT_KINDS):
                 direction, limits = METER_SLOT_KINDS[slot]
@@ -81,8 +85,8 @@ def meter_views(
             bridge,
             identifier,
             value,
-            counts.get(identifier, NO_COUNT),
-            topology=owner.topology if is_ours(identifier) else "",
+            count,
+            topology=owner.topology,
             entity=entity,
             direction=direction,
             limits=limits,
@@ -102,13 +106,13 @@ def _build_meter_view(
             "unit": unit,
             "rate": rate,
             "burst": burst,
+            "bands": [band._asdict() for band in meter_bands(value) or ()],
             "packets": count.packets,
             "bytes": count.octets,
             "dropped_packets": dropped_packets,
             "dropped_bytes": dropped_bytes,
             "flows": count.flows,
             "age": count.seconds,
-            "foreign": not is_ours(identifier),
             "config": meter_text(value),
             **about,
         }

@@ -201,6 +201,15 @@ class MacView(OnHost):
     )
 
 
+class MeterBandView(View):
+    """A band of an OpenFlow meter, which acts on the traffic above its rate."""
+
+    type: str = Field(description="Either `drop` or `dscp_remark`.")
+    rate: int
+    burst: int = Field(description="The burst size, or 0 if the switch chooses it.")
+    prec_level: int = Field(description="The amount by which `dscp_remark` raises the drop precedence.")
+
+
 class MeterView(OnHost):
     """An OpenFlow meter (rate limit) of a bridge, with counters of the received and the dropped traffic."""
 
@@ -228,10 +237,11 @@ class MeterView(OnHost):
         description="The kind of limit: rate, packets, broadcast, multicast, unknown-unicast or packet-ins.",
     )
     unit: Literal["kbps", "pps", ""] = ""
-    rate: int = 0
+    rate: int = Field(0, description="The rate of the slowest band.")
     burst: int = Field(
         0, description="The burst size, in kilobits if `unit` is kbps, or in packets if `unit` is pps."
     )
+    bands: tuple[MeterBandView, ...] = ()
     packets: int = Field(description="The number of packets that the meter has received.")
     bytes: int
     dropped_packets: int = Field(

@@ -17,8 +17,8 @@ Value = int | str
 
 _NUMBER = re.compile(r"0x[0-9a-f]+|0|[1-9][0-9]*")
 _ACTION = re.compile(r"(?P<type>\w+)(?:\((?P<inner>.*)\)|:(?P<value>.*?))?(?:->(?P<field>[^()]+))?")
-_NESTING = ("clone", "exec")
-_PORTS = ("in_port", "NORMAL", "LOCAL", "FLOOD", "ALL", "CONTROLLER")
+_NESTING = ("clone", "exec", "write_actions")
+_PORTS = ("in_port", "NORMAL", "LOCAL", "FLOOD", "ALL", "CONTROLLER", "TABLE", "ANY")
 
 
 class ActionView(View):
@@ -30,13 +30,15 @@ class ActionView(View):
     )
     field: str = Field("", description="The field that the action writes.")
     arguments: tuple[str, ...] = Field((), description="The arguments in parentheses, such as `table=40`.")
-    actions: tuple[ActionView, ...] = Field((), description="The actions inside `clone` or `ct`.")
+    actions: tuple[ActionView, ...] = Field(
+        (), description="The actions inside `clone`, `ct` or `write_actions`."
+    )
 
 
 def match_fields(text: str) -> dict[str, Value]:
     """Return the fields of a match. An address, and a value with a mask, stay text."""
     fields = {}
-    for item in filter(None, text.split(",")):
+    for item in filter(None, _split(text)):
         name, _, value = item.partition("=")
         fields[name] = _value(value)
     return fields
@@ -55,6 +57,14 @@ def _value(text: str) -> Value:
 def _action(text: str) -> ActionView:
     if text in _PORTS:
         return ActionView(type="output", value=text.upper())
+    if text.startswith("CONTROLLER:"):
+        return ActionView(
+            type="output", value="CONTROLLER", arguments=(text.replace("CONTROLLER:", "max_len="),)
+        )
+    if text.startswith("pop:"):
+        return ActionView(type="pop", field=text.removeprefix("pop:"))
+    if text.startswith("set_mpls_ttl("):  # Its operand is in parentheses only in the syntax of ovs-ofctl.
+        text = text.replace("(", ":").removesuffix(")")
     parts = _ACTION.fullmatch(text)
     if parts is None:
         return ActionView(type="unknown", value=text)

@@ -93,6 +93,7 @@ class FlowView(OnHost):
     age: float = Field(0.0, description="The number of seconds since the flow was added.")
     idle_timeout: int = 0
     hard_timeout: int = 0
+    flags: tuple[str, ...] = Field((), description="The flags of the flow, such as `send_flow_rem`.")
     drift: Literal["", "missing", "differs", "stale"] = Field(
         "",
         description=(

@@ -7,6 +7,9 @@ from pydantic import BaseModel, ConfigDict, Field
 from vswitchctl.model.views.common import OnHost, View
 from vswitchctl.model.views.flow_structure import ActionView, Value
 
+FLOW_KINDS = ("flow", "flowdesc")
+"""Both routes list the flows. `flowdesc` is the name that OpenFlow 1.5 has for this list."""
+
 
 class BucketView(View):
     """A bucket of an OpenFlow group."""
