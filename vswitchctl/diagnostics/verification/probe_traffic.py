@@ -80,7 +80,7 @@ class ProbeReplies:
 
     `answered` has the endpoints that replied, and `unasked` has the reason why a probe could not be sent.
 
-    `round_trips` has the seconds until each reply to a ping, by its sequence number and whoever sent it.
+    `round_trips` has the seconds until each reply to a ping, by sequence number and from any responder.
     `send_errors` has the last error of each ping that has never left its sender.
     """
 

@@ -13,7 +13,7 @@ from pyroute2.netlink.rtnl.ndmsg import NUD_NOARP, NUD_PERMANENT
 def forget_neighbours(device: str, addresses: Collection[str]) -> None:
     """Forget what a device of the thread's namespace has learned about the addresses. Raises OSError.
 
-    Static entries stay, because somebody has configured them.
+    Static entries stay, because the user has configured them.
     """
     index = socket.if_nametoindex(device)
     try:
