@@ -93,7 +93,9 @@ class Client(Transport):
         brief: bool = False,
     ) -> PlanView:
         query = {"flows": flows, "impact": impact, "brief": brief or None}
-        content = self.send("POST", "/topologies:plan", document, query)
+        return self._parse_plan(self.send("POST", "/topologies:plan", document, query))
+
+    def _parse_plan(self, content: bytes) -> PlanView:
         if not self._validate:
             plan = read_object(content, PLAN_FIELDS)
             if plan:
@@ -103,10 +105,8 @@ class Client(Transport):
         return self._parse(content, PlanView)
 
     def plan_destroy(self, name: str) -> PlanView:
-        from vswitchctl.model.views.plan import PlanView
-
         with self._suggest_topology(name):
-            return self.one("POST", f"/topologies/{quote_name(name)}:plan-destroy", PlanView)
+            return self._parse_plan(self.send("POST", f"/topologies/{quote_name(name)}:plan-destroy"))
 
     def apply(
         self,

@@ -112,7 +112,7 @@ def destroy(
 
     The command shows the plan, and asks for confirmation before it deletes anything.
     """
-    with context.client(ctx) as client:
+    with context.apply_client(ctx) as client:
         plan = client.plan_destroy(name)
         confirm(plan, f"Destroy '{name}'?", yes, json, verbose)
         operation = client.destroy(name, expected_generation=plan.generation)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from random import Random
 
 import pytest
@@ -11,6 +12,7 @@ from tests.support.samples.prepared import prepared
 from tests.support.simulation.changing_site import ChangingSite, mac_of
 from tests.support.simulation.policies import document, policy
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest
+from vswitchctl.changes.traffic.summary import summarize_traffic
 from vswitchctl.diagnostics.doctor.mtu import networks_of_links
 from vswitchctl.model.derived import DerivedCache
 from vswitchctl.model.document.node_change import NodeDocument
@@ -96,3 +98,16 @@ def test_a_check_of_the_changed_acls_gives_the_verdict_of_a_complete_check(seed)
         assert set(new) <= expected and bool(new) == bool(expected) and remaining == ()
         verdicts.add(bool(expected))
     assert verdicts == {False, True}
+
+
+def test_the_endpoints_of_many_bridges_with_a_controller_are_compared_as_one_group() -> None:
+    nodes = {}
+    for number in range(1, 41):
+        interface = {"network": "lan", "ip": f"10.0.0.{number}/24"}
+        nodes[f"s{number}"] = {"kind": "bridge", "network": "lan", "controller": "unix:/run/app.sock"}
+        nodes[f"h{number}"] = {"kind": "namespace", "bridge": f"s{number}", "interfaces": {"eth0": interface}}
+    links = [{"ends": ["s1", f"s{number}"]} for number in range(2, 41)]
+    star = {"name": "star", "networks": {"lan": {"subnets": ["10.0.0.0/24"]}}, "nodes": nodes, "links": links}
+    summary = summarize_traffic(Topology(name="none"), load_text(json.dumps(star), "json").require())
+    assert summary.is_complete
+    assert len({difference.sender.group for difference in summary.differences}) == 1

@@ -29,8 +29,17 @@ from vswitchctl.reachability.routers import (
 )
 from vswitchctl.reachability.stations import Label, Station
 
-_SIGNED_APART: Final = {"name", "node", "entity", "addresses", "labels", "trunk_labels", "acls"}
-"""These fields of a station only name it, or enter the signature through its filters and its addresses."""
+_SIGNED_APART: Final = {
+    "name",
+    "node",
+    "entity",
+    "addresses",
+    "labels",
+    "trunk_labels",
+    "acls",
+    "controlled_bridge",
+}
+"""These fields of a station only name it or its bridge, or enter the signature in another form."""
 
 _settings_of = attrgetter(*(field.name for field in fields(Station) if field.name not in _SIGNED_APART))
 
@@ -74,6 +83,7 @@ def _place(
         primary = primary_addresses(station, attachment)
         value = (
             _settings_of(station),
+            bool(station.controlled_bridge),  # With the name, each bridge would form a group of its own.
             station.labels & targets,
             attachment and attachment.routes,
             _list_versions(primary),
