@@ -23,7 +23,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.verify import DifferenceView, ProbeView
-from vswitchctl.topology.queries.emulated_links import emulated_links
+from vswitchctl.topology.queries.emulated_links import emulated_links, longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
 if TYPE_CHECKING:
@@ -74,20 +74,8 @@ def probe_differences(
 
 
 def _patience(topology: Topology) -> dict[str, float]:
-    """Return the waiting times of a probe, which are longer by the delays of emulated links.
-
-    A path has each link between bridges at most once, and two links to endpoints. A TCP probe needs two
-    round trips.
-    """
-    between_bridges = 0.0
-    to_endpoint = 0.0
-    for link in emulated_links(topology):
-        delay = link.emulate.delay_seconds + link.emulate.jitter_seconds if link.emulate else 0.0
-        if all(topology.interface(end) is None for end in link.ends):
-            between_bridges += delay
-        else:
-            to_endpoint = max(to_endpoint, delay)
-    extra = 4 * (between_bridges + 2 * to_endpoint)
+    """Return the waiting times of a probe. A TCP probe needs two round trips over any emulated links."""
+    extra = 4 * longest_delay(topology)
     return {"quiet": SILENCE_TIMEOUT + extra, "timeout": ARRIVAL_TIMEOUT + extra}
 
 

@@ -27,6 +27,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.ping import INTERVAL, MAX_TIMEOUT, PingResult
+from vswitchctl.topology.queries.emulated_links import longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
 LOG = logging.getLogger(__name__)
@@ -41,10 +42,8 @@ arp(7)). The pairs of 33 endpoints would fill it, and then the host itself could
 
 def default_timeout(topology: Topology) -> float:
     """Return a time in which a first reply can arrive, even if its path has every link with a delay."""
-    emulations = [link.emulate for link in topology.links if link.emulate]
-    one_way = sum(emulation.delay_seconds + emulation.jitter_seconds for emulation in emulations)
     # The first ping needs two round trips, because it waits for ARP.
-    return min(ARRIVAL_TIMEOUT + 4 * one_way, MAX_TIMEOUT)
+    return min(ARRIVAL_TIMEOUT + 4 * longest_delay(topology), MAX_TIMEOUT)
 
 
 def send_pings(

@@ -36,7 +36,8 @@ from vswitchctl.model.state.shaping import ALL_LOST, DAMAGED, Shaping
 
 _HTB: Final = 0x7600_0000
 _TBF: Final = 0x7601_0000
-_LEAF: Final = 0x7602_0000
+_NETEM: Final = 0x7602_0000
+_PFIFO: Final = 0x7603_0000  # A qdisc can replace one of another kind only if their handles differ.
 _FIRST_CLASS: Final = 1
 _MAJOR: Final = 0xFFFF_0000
 
@@ -73,6 +74,9 @@ _HEADERS: Final = 22
 
 _FULL_FRAME_BITS: Final = 1514 * 8
 
+_MAX_FRAMES_ON_THE_WAY: Final = 100_000
+"""This bounds the memory of a link with a high rate and a long delay. It suffices for 120 ms at 10gbit."""
+
 _BURST_SECONDS: Final = 0.01
 """tbf can catch up on this much time, so that a late timer does not lower the rate."""
 
@@ -96,7 +100,7 @@ def has_netem() -> bool:
         unshare()
         with closing(Channel(0)) as channel:
             options = _NETEM_OPTIONS.pack(1, 0, 0, 0)
-            (error,) = channel.run([_set_qdisc(LO_INDEX, _LEAF, rtnl.TC_H_ROOT, "netem", options)])
+            (error,) = channel.run([_set_qdisc(LO_INDEX, _NETEM, rtnl.TC_H_ROOT, "netem", options)])
         return error
 
     try:
@@ -130,10 +134,10 @@ def set_values(index: int, shaping: Shaping, mtu: int, *, netem: bool, at_bridge
     """Yield the requests that add the rest of the tree, or change it in place."""
     yield _set_qdisc(index, _TBF, _HTB | _FIRST_CLASS, "tbf", _tbf_options(shaping, mtu))
     if netem:
-        yield _set_qdisc(index, _LEAF, _TBF | _FIRST_CLASS, "netem", _netem_options(shaping))
+        yield _set_qdisc(index, _NETEM, _TBF | _FIRST_CLASS, "netem", _netem_options(shaping))
     else:
         limit = min(shaping.queue, max(2, _SHORT_QUEUE_BYTES // mtu)) if at_bridge else shaping.queue
-        yield _set_qdisc(index, _LEAF, _TBF | _FIRST_CLASS, "pfifo", _U32.pack(limit))
+        yield _set_qdisc(index, _PFIFO, _TBF | _FIRST_CLASS, "pfifo", _U32.pack(limit))
     if shaping.spares_probes:
         # The handle of htb itself selects the direct queue (htb_classify in net/sched/sch_htb.c).
         direct = attribute(_TCA_BPF_CLASSID, _U32.pack(_HTB))
@@ -176,7 +180,7 @@ def _netem_options(shaping: Shaping) -> bytes:
 def _netem_limit(shaping: Shaping) -> int:
     """Add the frames that are on their way to those that wait, because the limit of netem counts both."""
     bits_on_the_way = (shaping.rate or 0) * (shaping.delay + shaping.jitter) / 10**6
-    return shaping.queue + math.ceil(bits_on_the_way / _FULL_FRAME_BITS)
+    return shaping.queue + min(math.ceil(bits_on_the_way / _FULL_FRAME_BITS), _MAX_FRAMES_ON_THE_WAY)
 
 
 def _rate(bytes_per_second: int) -> bytes:
@@ -224,8 +228,8 @@ def read_shapings(channel: Channel, links: Collection[Link]) -> dict[int, Shapin
 def _decode(tree: _Tree, programs: list[bytes]) -> Shaping:
     """Decode a device's qdiscs and filters. A program in the device's namespace may have changed them."""
     tbf = tree.get((_TBF, _HTB | _FIRST_CLASS, b"tbf"))
-    netem = tree.get((_LEAF, _TBF | _FIRST_CLASS, b"netem"))
-    has_leaf = netem is not None or (_LEAF, _TBF | _FIRST_CLASS, b"pfifo") in tree
+    netem = tree.get((_NETEM, _TBF | _FIRST_CLASS, b"netem"))
+    has_leaf = netem is not None or (_PFIFO, _TBF | _FIRST_CLASS, b"pfifo") in tree
     gateways = gateways_of_program(programs[0]) if programs else ()
     if tbf is None or not has_leaf or gateways is None or len(programs) > 1:
         return DAMAGED
