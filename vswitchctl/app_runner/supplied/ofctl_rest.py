@@ -155,6 +155,8 @@ class StatsController(ControllerBase):
     @route("stats", "/stats/{kind}/{dpid}", ["GET", "POST"], {"kind": "|".join(_FLOW_READERS)})
     def read_flows(self, request: Any, kind: str, dpid: str) -> Any:
         bridge = self._find_bridge(dpid)
+        if kind == "flowdesc" and bridge.ofproto is not ofproto_v1_5:
+            kind = "flow"  # Before OpenFlow 1.5, the statistics of a flow include its description.
         return _find_function(bridge, _FLOW_READERS[kind])(bridge, self.data["waiters"], _parse_body(request))
 
     @route("stats", "/stats/{kind}/{dpid}", ["GET"], {"kind": "|".join(_READERS)})
@@ -242,7 +244,7 @@ def _find_function(bridge: Any, name: str) -> Callable[..., Any]:
 
 def _check_notation(bridge: Any, flow: dict[str, Any]) -> None:
     """Refuse the JSON of another version, from which os-ken would make a flow that drops its packets."""
-    has_instructions = bridge.ofproto.OFP_VERSION >= ofproto_v1_4.OFP_VERSION
+    has_instructions = bridge.ofproto in (ofproto_v1_4, ofproto_v1_5)
     right, wrong = ("instructions", "actions") if has_instructions else ("actions", "instructions")
     if flow.get(wrong) and right not in flow:
         raise _Refusal(
