@@ -36,7 +36,7 @@ def test_an_ordinary_host_sends_only_from_its_own_endpoints(pair: Lab) -> None:
 
 
 def test_a_stopped_daemon_or_an_older_release_leaves_its_senders_unknown(pair: Lab, tmp_path: Path) -> None:
-    pair.run("hv2", "vswitchctl", "down")
+    pair.run("hv2", "sh", "-c", "kill -KILL $(cat /run/vswitchctl/daemon.pid)")
     unsent = unsent_pairs(pair, "hv1")
     assert unsent.keys() == {"two:eth0", "mover:eth0"} and "host 'hv2'" in unsent["two:eth0"]
     release = installed(tmp_path, PREVIOUS_RELEASE.commit)

@@ -125,9 +125,12 @@ def _endpoints_by_tenant(
     """Return the interfaces that have an address to ping, and name the others in a note."""
     from vswitchctl.model.views.objects import InterfaceView
 
+    # The list comes from the database, so a host that does not reply only leaves the statuses open.
+    with client.tolerating_missing_hosts():
+        interfaces = client.list("/interfaces", InterfaceView, topology=topology)
     tenants = defaultdict[str, list[InterfaceView]](list)
     left_out = []
-    for interface in client.list("/interfaces", InterfaceView, topology=topology, host="."):
+    for interface in interfaces:
         versions = {6 if ":" in address else 4 for address in interface.addresses}
         if version in versions or (version is None and versions):
             tenants[interface.tenant].append(interface)

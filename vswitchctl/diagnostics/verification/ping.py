@@ -23,10 +23,13 @@ from vswitchctl.diagnostics.verification.probe_traffic import (
 from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.drivers.netlink.neighbours import forget_neighbours
 from vswitchctl.errors import UserError
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
+from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.ping import INTERVAL, MAX_TIMEOUT, PingResult
+from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.emulated_links import longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
@@ -142,7 +145,10 @@ def _forget_pinged_neighbours(
         try:
             run_at_endpoint(topology, end, partial(forget_neighbours, split_end(end).interface, addresses))
         except (UserError, OSError) as error:
-            LOG.info("cannot clear the neighbour cache of endpoint %s after its pings: %s", end, error)
+            owner = Owner(topology.name, Section.INTERFACES.id(end))
+            LOG.info(
+                "cannot clear the neighbour cache of %s after its pings: %s", end, error, extra=about(owner)
+            )
 
 
 def _result(pair: ChosenPair, replies: ProbeReplies, count: int, timeout: float) -> PingResult:
