@@ -23,6 +23,7 @@ ALLOWED_PATCHES = {
     "vswitchctl/app_runner/aliases.py": {
         "os_ken.base.app_manager.RyuApp",
         "os_ken.exception.RyuException",
+        "ovs.db.idl._uuid_to_row",
         "sys.meta_path",
         "sys.modules",
     },

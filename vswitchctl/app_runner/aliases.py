@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import cast
 
+import ovs.db.idl
 from os_ken import exception
 from os_ken.base import app_manager
 
@@ -63,4 +64,6 @@ def install(folders: Sequence[str]) -> None:
     """Let apps import `ryu`. `folders` may hold sample apps of Ryu, such as rest_router.py."""
     app_manager.RyuApp = app_manager.OSKenApp
     exception.RyuException = exception.OSKenException
+    # `ryu.lib.ovs` converts values with this function, which ovs 4.0 lacks. A UUID can stand for its row.
+    ovs.db.idl._uuid_to_row = lambda atom, _base: atom
     sys.meta_path.insert(0, _Aliases(folders))

@@ -123,7 +123,10 @@ class RestStatsApi(OSKenApp):  # type: ignore[misc]
         """Log a refusal, because scripts expect the status 200 as soon as their message has been sent."""
         error = event.msg
         ofp = error.datapath.ofproto
-        reason = ofp.ofp_error_code_to_str(error.type, error.code)
+        if error.code is None:  # The errors of an experimenter have no code.
+            reason = ofp.ofp_error_type_to_str(error.type)
+        else:
+            reason = ofp.ofp_error_code_to_str(error.type, error.code)
         self.logger.warning(
             "warning: the bridge with the dpid %s refused a message: %s", error.datapath.id, reason
         )
