@@ -161,7 +161,7 @@ def test_the_other_routes_agree_with_ovs_ofctl(stats: Stats) -> None:
     ("request_line", "body", "status", "text"),
     [
         ("POST flowentry/add", '{"dpid": 1}', 405, "topology"),
-        ("DELETE flowentry/clear/DPID", "", 405, "topology"),
+        ("DELETE flowentry/clear/DPID", "", 405, "--wsapi-port"),
         ("POST flow/DPID", '{"tabel_id": 1}', 400, "tabel_id"),
         ("POST flow/DPID", '{"match": {"nw_dest": "10.0.0.1"}}', 400, "nw_dest"),
         ("POST flow/DPID", '{"match": {"nw_dst": "10.0.0.1"}}', 400, "prerequisites"),

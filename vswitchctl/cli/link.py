@@ -1,4 +1,4 @@
-"""The `link` commands, which hold a link between two bridges down for a rehearsal, and release it."""
+"""The `link` commands, which hold a link down for a rehearsal, and release it."""
 
 from __future__ import annotations
 
@@ -16,11 +16,13 @@ from vswitchctl.cli.common.topology_argument import only_topology
 BridgeArgument = Annotated[
     str,
     typer.Argument(
-        metavar="BRIDGE", help="The bridge at one end of the link.", autocompletion=complete.bridges
+        metavar="BRIDGE",
+        help="The bridge, namespace or interface at one end.",
+        autocompletion=complete.bridges,
     ),
 ]
 PeerArgument = Annotated[
-    str, typer.Argument(metavar="PEER", help="The bridge at the other end.", autocompletion=complete.bridges)
+    str, typer.Argument(metavar="PEER", help="The other end.", autocompletion=complete.bridges)
 ]
 NumberOption = Annotated[
     int, typer.Option(metavar="N", min=1, help="The number of one of several parallel links.")
@@ -51,9 +53,9 @@ def down(
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Hold the patch link, veth link or tunnel between two bridges down, so that traffic takes other paths.
+    """Hold a link or tunnel between two bridges, or the link of a namespace, down.
 
-    The command asks first if a network has no other path. The hold outlasts restarts and changes of the
+    It asks first if managed bridges have no other path. The hold outlasts restarts and changes of the
     topology, and 'status' reports it until you run 'link up' or remove the link.
     """
     from vswitchctl.model.views.links import LinkHoldView

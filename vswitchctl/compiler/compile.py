@@ -30,7 +30,7 @@ from vswitchctl.compiler.owners import Owners
 from vswitchctl.compiler.path_groups import group_tables
 from vswitchctl.compiler.switch_assembly import switches_for_flows, switches_for_meters
 from vswitchctl.compiler.switch_ports import pending_ports
-from vswitchctl.compiler.wiring import host_wiring, ovs_state
+from vswitchctl.compiler.wiring import host_wiring, netlink_state, ovs_state
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.errors import InternalError
 from vswitchctl.model.meter import Meter
@@ -168,7 +168,7 @@ class TopologyCompiler:
             switch.name: self._flows.get(switch.name) or FlowCompiler(self._apps) for switch in switches
         }
         return DesiredState(
-            netlink=wiring.netlink,
+            netlink=cache.get(netlink_state),
             ovs=ovs,
             flows={switch.name: self._flows[switch.name].compile(switch) for switch in switches},
             cookies=_chain_owners(map(cache.get, _cookie_owners)),

@@ -18,7 +18,7 @@ from vswitchctl.compiler.cache import Value
 from vswitchctl.compiler.wiring_builder import UplinkAttachment, WiringBuilder
 from vswitchctl.errors import InternalError
 from vswitchctl.feature import Hooks, load_hooks
-from vswitchctl.model.state.resources import DesiredState, Owner, PortKey, Remark
+from vswitchctl.model.state.resources import DesiredState, Owner, PortKey, Remark, VethState
 from vswitchctl.model.switch import Membership, Switch, SwitchNetwork
 from vswitchctl.runtime.memo import refuse_hidden_inputs
 
@@ -88,6 +88,8 @@ class CompileHooks(Hooks):
     """
     ovs_port_fields: Mapping[str, Value[Mapping[PortKey, object]]] = field(default_factory=dict)
     """These hooks let a feature configure Open vSwitch ports. Each hook sets one `OvsPortSpec` field."""
+    veth_states: Value[Mapping[PortKey, VethState]] | None = None
+    """This hook sets `VethEnd.state` for the devices of ports. Other devices than veths are skipped."""
 
     memberships: Amendment[Memberships] | None = None
     """This hook adds ports to networks, or changes the settings of a port in a network."""

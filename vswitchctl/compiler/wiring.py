@@ -27,7 +27,15 @@ from vswitchctl.compiler.wiring_nodes import add_node
 from vswitchctl.compiler.wiring_vms import with_vm_ports
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import HOME, with_only_nodes
-from vswitchctl.model.state.resources import Facts, OvsState, PortKey, TunnelEnds
+from vswitchctl.model.state.resources import (
+    Facts,
+    NetlinkState,
+    OvsState,
+    PortKey,
+    TunnelEnds,
+    VethSpec,
+    VethState,
+)
 from vswitchctl.model.topology import Topology, Uplink, Vm
 from vswitchctl.topology.queries.current_hosts import expected
 
@@ -72,6 +80,19 @@ def ovs_state(wiring: Wiring, port_fields: Mapping[str, Mapping[PortKey, Any]]) 
         for key, value in values.items():
             ports[key] = replace(ports[key], **{name: value})
     return OvsState(wiring.ovs.bridges, ports)
+
+
+@step(host_wiring, Collected(lambda name, hooks: {name: hooks.veth_states}))
+def netlink_state(wiring: Wiring, veth_states: Mapping[str, Mapping[PortKey, VethState]]) -> NetlinkState:
+    """Return the desired kernel devices, including the states that features give to the devices of ports."""
+    changed: dict[str, VethSpec] = {}
+    for states in veth_states.values():
+        for key, state in states.items():
+            name = wiring.ovs.ports[key].owner.text
+            pair = changed.get(name) or wiring.netlink.veths.get(name)
+            if pair is not None:
+                changed[name] = pair.with_state(key.name, state)
+    return replace(wiring.netlink, veths=wiring.netlink.veths | changed) if changed else wiring.netlink
 
 
 def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring:

@@ -108,6 +108,14 @@ def _change_key(change: Change) -> _ChangeKey:
     return _ChangeKey(change.kind, change.action, change.key, change.owner, change.desired)
 
 
+def _waits_for_ports(change: Change) -> bool:
+    """Check for a new bridge with a controller, which is created in one transaction with its ports.
+
+    Many apps read the ports only once, when the bridge connects.
+    """
+    return change.kind is Kind.BRIDGE and change.action is Action.ADD and bool(change.desired.controller)
+
+
 class DevicePass:
     """Brings the devices of a host to their desired state.
 
@@ -181,7 +189,9 @@ class DevicePass:
         self._add_addresses(plan)
 
     def _add_bridges(self, plan: WiringPlan) -> None:
-        bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
+        bridges = [
+            change for change in plan.ovs_up if change.kind is Kind.BRIDGE and not _waits_for_ports(change)
+        ]
         removals = removals_before_datapath_change(plan.ovs_down, bridges)
         self._apply("bridges", self._state.ovs.apply, [*removals, *bridges])
         if any(map(changes_datapath, self._backoff.allowed(bridges))):
@@ -212,10 +222,11 @@ class DevicePass:
             for change in plan.ovs_up
             if change.kind is Kind.PORT and not disconnects_host(change, self.desired.netlink, netlink.read)
         ]
+        bridges = [change for change in plan.ovs_up if _waits_for_ports(change)]
         requested_numbers = ovs.ofports_of(self._backoff.allowed(ports))
         # The results of `netlink.read` are unused here. The calls only refresh the driver's cache.
         with beside(netlink.read if links_changed else None):
-            self._apply("ports", ovs.apply, ports)
+            self._apply("ports", ovs.apply, [*bridges, *ports])
         self._install_port_flows_early(requested_numbers)
         self._apply("TAPs", netlink.apply, taps)
         if ports:

@@ -31,6 +31,7 @@ LEFT_OUT = {
     "It copies packets, and the answers are not about copies.": "Topology.sflow Sflow.* Mirror.* *.mirror",
     "The product writes it, for automatic addresses or for a router with `through_host`.": """
         Interface.chosen Uplink.through_host RouterRoute.through_host""",
+    "It numbers the ports of a controller's bridge, and the test's controller names no port.": "Link.ofports",
     "The test's options choose the datapath.": "Bridge.datapath",
     "It changes how the host uses its devices, which the outside keeps the same for all topologies.": """
         Bond.* Uplink.bond Uplink.shared_with_host HostPort.* LinuxBridge.external LinuxBridge.device""",

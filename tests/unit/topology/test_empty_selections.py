@@ -153,6 +153,11 @@ def test_an_empty_option_of_acl_add_is_refused() -> None:
             _build_rule(ALLOW | service)
 
 
+def test_an_empty_list_of_openflow_versions_warns() -> None:
+    bridge = {"kind": "bridge", "network": "lan", "controller": "unix:/run/app.sock", "protocols": []}
+    assert warned(load(networks={"lan": {}}, nodes={"s1": bridge})) == ["nodes.s1.protocols"]
+
+
 def test_each_key_whose_default_is_everything_has_been_considered() -> None:
     """Teach a new key of this kind to `empty_selections.py`, unless an empty value is an error."""
     keys = {
@@ -165,6 +170,7 @@ def test_each_key_whose_default_is_everything_has_been_considered() -> None:
     selects_no_traffic = {"acls"}
     assert keys - refuses_empty - selects_no_traffic == {
         "protocol",
+        "protocols",
         "ports",
         "icmp_type",
         "from",

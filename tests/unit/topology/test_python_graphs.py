@@ -58,8 +58,27 @@ def test_endpoints_can_be_added_to_a_generated_graph() -> None:
     assert (topology.name, list(topology.nodes)) == ("A-grid", ["0-0", "0-1", "1-0", "1-1", "web-1"])
     interface = topology.endpoints()["web-1:eth0"]
     assert (interface.ip, interface.acls) == (("10.1.0.1/24",), ("closed",))
-    messages = [warning.message for warning in document.warnings]
+    messages = [warning.message.partition(";")[0] for warning in document.warnings]
     assert {"ignored 1 attribute: delay", "made bridges of 4 vertices without a kind"} <= set(messages)
+
+
+def test_the_words_of_mininet_get_their_counterparts() -> None:
+    graph = grid_with_a_namespace()
+    graph.edges[(0, 0), (0, 1)]["port1"] = 3
+    assert "'ofports'" in load_networkx(graph).errors[0].remedy
+    graph = grid_with_a_namespace()
+    graph.add_node("h1", kind="host")
+    assert "write 'namespace'" in load_networkx(graph).errors[0].remedy
+
+
+def test_only_an_attribute_that_is_almost_a_key_is_an_error() -> None:
+    graph = grid_with_a_namespace()
+    graph.edges[(0, 0), (0, 1)]["cots"] = 3
+    document = load_networkx(graph)
+    assert not document.errors
+    assert any("cots" in warning.message for warning in document.warnings)
+    graph.edges[(0, 0), (0, 1)]["costs"] = 3
+    assert [error.remedy for error in load_networkx(graph).errors] == ["did you mean 'cost'?"]
 
 
 def test_a_misspelt_or_misplaced_acl_is_never_dropped() -> None:

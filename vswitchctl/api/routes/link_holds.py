@@ -1,4 +1,4 @@
-"""API routes that hold a link between two bridges down for a rehearsal, and release it."""
+"""API routes that hold a link down for a rehearsal, and release it."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ from vswitchctl.model.views.links import LinkHoldView
 
 router = noun_router("links", "/links/{topology}")
 
-Bridge = Annotated[str, Path(description="The bridge at one end of the link.", examples=["br-a"])]
-OtherBridge = Annotated[str, Path(description="The bridge at the other end.", examples=["br-b"])]
+Bridge = Annotated[
+    str, Path(description="The bridge, namespace or interface at one end of the link.", examples=["br-a"])
+]
+OtherBridge = Annotated[str, Path(description="The other end of the link.", examples=["br-b"])]
 Number = Annotated[
     int, Query(ge=1, le=MAX_PARALLEL_LINKS, description="The `number` of one of several parallel links.")
 ]

@@ -63,11 +63,11 @@ async def read_filtered(
 @access(Role.VIEWER)
 async def refuse_write(body: AnyBody = None) -> Response:
     """Refuse the request, because these routes only read."""
-    reason = "the routes under /stats only read, because vswitchctl derives its flows from the topology"
+    reason = "the routes under /stats only read, because flows come from the topology or a controller"
     return http_problem(
         HTTPException(HTTPStatus.METHOD_NOT_ALLOWED, reason, {"Allow": "GET"}),
-        "change the topology with PUT /api/v1/topologies/NAME, or give a bridge the key 'controller' and "
-        "program it with 'vswitchctl app run'",
+        "for a managed bridge, change the topology. For a bridge with the key 'controller', send the request "
+        "to the server of 'vswitchctl app run ryu.app.ofctl_rest --wsapi-port 8080'",
     )
 
 

@@ -26,7 +26,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.nsidmsg import nsidmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
-from vswitchctl.model.state.resources import ROUTE_PROTOCOL, RouteSpec
+from vswitchctl.model.state.resources import ROUTE_PROTOCOL, RouteSpec, VethState
 
 # These constants are defined in linux/netlink.h.
 NLMSG_ERROR = 2
@@ -71,6 +71,9 @@ HOST_SIDE = 0x76000005
 
 EXIT = 0x76000006
 """The interface group of the devices on which the host forwards for routers with `through_host`."""
+
+STATE_GROUPS: dict[VethState, int] = {"any": 0x76000007, "held": 0x76000008}
+"""The interface groups that record the `state` of a veth device, unless it must simply be up."""
 
 ANY_NSID = 0xFFFFFFFF
 """The special namespace ID NETNSA_NSID_NOT_ASSIGNED (linux/net_namespace.h).
@@ -229,7 +232,7 @@ def set_link(
     name: str,
     *,
     alias: str | None = None,
-    up: bool = False,
+    up: bool | None = None,
     mtu: int | None = None,
     mac: str | None = None,
     master: int | None = None,
@@ -242,7 +245,7 @@ def set_link(
     ifindex of the bridge to join, or 0 to leave the current bridge.
     """
     flags = IFF_UP if up else 0
-    flags_to_change = flags  # With `up=False`, the device keeps its state.
+    flags_to_change = 0 if up is None else IFF_UP
     body = LINK.pack(0, 0, index, flags, flags_to_change)
     if not index:
         body += _text(IFLA["IFLA_IFNAME"], name)

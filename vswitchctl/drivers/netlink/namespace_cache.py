@@ -8,7 +8,7 @@ from itertools import count
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import EXIT, LO_INDEX
+from vswitchctl.drivers.netlink.message import EXIT, LO_INDEX, STATE_GROUPS
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, parse_alias
@@ -16,6 +16,8 @@ from vswitchctl.model.state.shaping import Shaping
 from vswitchctl.runtime.differences import replaced_keys
 
 _DUMP_IDS = count()
+
+_STATES = {group: state for state, group in STATE_GROUPS.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ class Contents:
             addresses=self.addresses.get(link.index, frozenset()) if is_endpoint else frozenset(),
             tx_checksum=link.index not in self.unchecksummed,
             is_exit=link.group == EXIT,
+            state=_STATES.get(link.group, "up"),
             emulate=self.shapings.get(link.index),
         )
 

@@ -240,13 +240,21 @@ def find_veth_pairs(
         specs = tuple(contents[end.namespace].end(end.namespace, end.link) for end in ends)
         owner = ends[0].link.owner
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], contents)
-        if owner is not None and is_pair and all(end.link.up for end in ends):
+        if (
+            owner is not None
+            and is_pair
+            and all(_is_in_its_state(end.link, spec) for end, spec in zip(ends, specs, strict=True))
+        ):
             veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
             veth_pairs.broken[key] = specs
             # If only one interface of a veth pair is tagged as managed, treat both interfaces as managed.
             veth_pairs.unmarked_ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
     return veth_pairs
+
+
+def _is_in_its_state(link: Link, end: VethEnd) -> bool:
+    return end.state == "any" or link.up == (end.state == "up")
 
 
 class Assembler:

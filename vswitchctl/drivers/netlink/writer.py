@@ -355,7 +355,7 @@ class Writer(Work):
         attributes = message.set_link(
             end.name,
             alias=change.desired.owner.alias,
-            up=True,
+            up=_must_be_up(end, before),
             # Set the MTU and MAC address only on a reused interface. A new interface already has them.
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
@@ -471,7 +471,14 @@ def _interface_group(end: VethEnd) -> int:
         return message.EXIT
     if end.is_host_side:
         return message.HOST_SIDE
-    return 0
+    return message.STATE_GROUPS.get(end.state, 0)
+
+
+def _must_be_up(end: VethEnd, before: VethEnd | None) -> bool | None:
+    """Return None for a device that keeps the state which a controller has given it."""
+    if before is not None and before.state == end.state == "any":
+        return None
+    return end.state != "held"
 
 
 def _initial_mac(end: VethEnd) -> str | None:

@@ -21,7 +21,7 @@ from vswitchctl.model.views.health import Health
 from vswitchctl.settings import Settings
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
-_NOT_LISTENING: Final = ("", os.strerror(errno.ECONNREFUSED), os.strerror(errno.ENOENT))
+_NOT_LISTENING: Final = (os.strerror(errno.ECONNREFUSED), os.strerror(errno.ENOENT))
 
 
 def _connection_errors(settings: Settings) -> dict[str, str | None]:
@@ -78,15 +78,18 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
                 continue
             owner = bridges[name].owner
             view = partial(Fault, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
-            error = errors.get(name, "")
+            error = errors.get(name, "Open vSwitch does not have the address")
             if error is None:
                 reason = f"the controller {node.controller} decides what its bridges forward"
                 yield view(severity=Health.UNCHECKED, reason=reason)
                 continue
-            quoted_error = f" ({error})" if error else ""
+            if not error:  # Open vSwitch updates the row every 5 seconds (run_stats_update in bridge.c).
+                reason = f"Open vSwitch has not said yet whether it reaches the controller {node.controller}"
+                yield view(severity=Health.UNCHECKED, reason=reason)
+                continue
             yield view(
                 severity=Health.DEGRADED,
-                reason=f"bridge {name} is not connected to its controller {node.controller}{quoted_error}, "
+                reason=f"bridge {name} is not connected to its controller {node.controller} ({error}), "
                 "so it forwards only what its present flows allow",
                 remedy=_remedy(node, snapshot.host, error),
                 source=stored.source(owner.entity),

@@ -76,7 +76,7 @@ class ControllerSockets(HostSetting[str, Destination]):
 
 
 def _has_own_user(ovs_rundir: Path) -> bool:
-    """Check whether Open vSwitch runs as a user who cannot open private sockets, as it does on RHEL."""
+    """Check whether Open vSwitch has its own user, as on RHEL, and so cannot open private sockets."""
     return ovs_rundir.stat().st_uid != os.geteuid()
 
 

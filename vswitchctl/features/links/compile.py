@@ -1,4 +1,4 @@
-"""Choose the veth links that get BFD, and the ports whose frames are dropped while a link is held down."""
+"""Choose the veth links that get BFD, and the ports that are down or drop frames while a link is held."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.identifiers import split_link_number, with_link_number
 from vswitchctl.model.state.link_failover import LinkDrops, Trees
-from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.resources import Owner, PortKey, VethState
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks, held_links
 from vswitchctl.topology.graph.paths import Forwarding, Hop, LinkIndex, pair
 from vswitchctl.topology.graph.trees import graph_type
-from vswitchctl.topology.queries.bridge_links import link_ports
+from vswitchctl.topology.queries.bridge_links import device_links, link_ports
 
 
 @step(switch_links, host_wiring, compare=True)
@@ -95,6 +95,29 @@ def _drops(
     return {bridge: LinkDrops(bridge in with_bfd, tuple(held[bridge])) for bridge in with_bfd.union(held)}
 
 
+@step(LAYOUT, FAILED_TUNNELS, compare=True)
+def _held_at_devices(layout: Topology, failed: FailedLinks) -> set[Hop]:
+    held = held_links(failed)
+    return held & device_links(layout) if held else held
+
+
+@step(_held_at_devices, host_wiring, compare=True)
+def _veth_states(held: Collection[Hop], wiring: Wiring) -> dict[PortKey, VethState]:
+    """Leave the state of a controller's ports to the controller, unless their link is held down.
+
+    Only the bridge's end of a link is set down, because a namespace's end would lose its routes.
+    """
+    states: dict[PortKey, VethState] = {}
+    controlled = {name for name, spec in wiring.ovs.bridges.items() if spec.controller}
+    if controlled:
+        states = {key: "any" for key in wiring.ovs.ports if key.bridge in controlled}
+    for a, b in held:
+        for place in ((a, b), (b, a)):
+            if place in wiring.ports:
+                states[wiring.ports[place]] = "held"
+    return states
+
+
 @step(LAYOUT, compare=True)
 def _topology_name(layout: Topology) -> str:
     return layout.name
@@ -111,5 +134,6 @@ def _trees(
 HOOKS = CompileHooks(
     results={"links": _drops},
     ovs_port_fields={"bfd": _bfd_ports},
+    veth_states=_veth_states,
     state_fields={"monitored_links": _monitored_links, "trees": _trees},
 )

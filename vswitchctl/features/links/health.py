@@ -22,7 +22,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.failed_tunnels import held_links
 from vswitchctl.topology.graph.paths import Hop
 from vswitchctl.topology.graph.splits import networks_split_at
-from vswitchctl.topology.queries.bridge_links import link_ports
+from vswitchctl.topology.queries.bridge_links import device_links, link_ports
 from vswitchctl.topology.queries.emulated_links import links_with_total_loss
 from vswitchctl.topology.similar_names import list_some
 
@@ -79,7 +79,10 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
         explained_by = (switch_cause(host),)
     networks: list[str] = []
     health = Health.DOWN
-    if link not in stored.failed:
+    if link in device_links(stored.topology):
+        health = Health.DEGRADED
+        effect = "Its ports are down"
+    elif link not in stored.failed:
         effect = "Traffic cannot avoid it until the intent database has recorded the failure"
     else:
         networks = networks_split_at(stored.topology, stored.failed, link)

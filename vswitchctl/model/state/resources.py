@@ -7,7 +7,7 @@ does not control, such as counters.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from vswitchctl.model.entity_id import EntityId, Section
@@ -117,9 +117,13 @@ class LinuxBridgeSpec:
     learning: bool = field(default=True, compare=False)
 
 
+VethState = Literal["up", "any", "held"]
+"""A device with `any` starts up, and a controller may then set it down. One with `held` must be down."""
+
+
 @dataclass(frozen=True, slots=True)
 class VethEnd:
-    """One device of a veth pair. The device is always up.
+    """One device of a veth pair.
 
     - `namespace` is the name of a network namespace, or '' for the daemon's namespace.
     - `mac` is None if the kernel chooses the MAC address.
@@ -128,6 +132,7 @@ class VethEnd:
     - `tx_checksum` is false if the receiver needs complete checksums, as the userspace datapath does.
     - `is_exit` is true if the host forwards the packets of a router with `through_host` on this device.
     - `emulate` is None if vswitchctl leaves the device's egress qdiscs to other programs.
+    - `state` says whether the device must be up.
     """
 
     namespace: str
@@ -139,6 +144,7 @@ class VethEnd:
     tx_checksum: bool = True
     is_exit: bool = False
     emulate: Shaping | None = None
+    state: VethState = "up"
 
     @property
     def is_host_side(self) -> bool:
@@ -156,6 +162,14 @@ class VethSpec:
     owner: Owner
     a: VethEnd
     b: VethEnd
+
+    def with_state(self, device: str, state: VethState) -> VethSpec:
+        """Return a copy in which the end that is this device of the daemon's namespace has the state."""
+        a, b = (
+            replace(end, state=state) if (end.namespace, end.name) == (ROOT, device) else end
+            for end in (self.a, self.b)
+        )
+        return VethSpec(self.owner, a, b)
 
 
 @dataclass(frozen=True, slots=True)

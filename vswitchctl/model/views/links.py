@@ -8,7 +8,7 @@ from vswitchctl.model.views.common import View
 
 
 class LinkHoldView(View):
-    """Says whether a link between two bridges is held down, and what its hold cuts."""
+    """Says whether a link is held down, and what its hold cuts."""
 
     topology: str
     name: str = Field(description="The name of the link, such as 'leaf1--spine1'.")

@@ -187,6 +187,12 @@ class UnknownAttributes:
                 )
                 source.error(places[0].line, path, message, remedy)
                 continue
+            if section == "links" and key in ("port1", "port2"):  # Mininet's addLink has these.
+                remedy = (
+                    """to number a bridge's port, set the attribute 'ofports' to a value such as {"s1": 3}"""
+                )
+                source.error(places[0].line, path, f"unknown key {shown(key)}", remedy)
+                continue
             suggestion = nearest(key, sorted(_KEYS[section]), _MIN_TYPO_SIMILARITY)
             # A key in the wrong place, such as 'acls' on an edge, must not be dropped.
             if suggestion is None and self._ignore is not None and not is_setting(key):

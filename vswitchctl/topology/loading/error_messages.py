@@ -213,7 +213,10 @@ def _explain_unknown_kind(details: ErrorDetails) -> ErrorExplanation:
     all_kinds = f"the kinds are {', '.join(NODE_KINDS)}"
     if not isinstance(tag, str):
         return f"the value of 'kind' must be a string, but found {kind_of(tag)}", all_kinds, ("kind",)
-    similar = "host-port" if tag == "host" else nearest(tag, NODE_KINDS)
+    if tag == "host":
+        remedy = "write 'namespace' for a host as in Mininet, or 'host-port' to connect this computer itself"
+        return f"unknown kind {shown(tag)}", remedy, ("kind",)
+    similar = nearest(tag, NODE_KINDS)
     return f"unknown kind {shown(tag)}", f"did you mean '{similar}'?" if similar else all_kinds, ("kind",)
 
 

@@ -1,14 +1,17 @@
-"""Find the links that join two bridges of vswitchctl: patch links, veth links and tunnels."""
+"""Find the links that can be held down: patch links, veth links and tunnels that end at a bridge."""
 
 from __future__ import annotations
 
+from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.device_names import device_name
-from vswitchctl.model.document.nodes import is_managed_bridge
+from vswitchctl.model.document.links import link_key
+from vswitchctl.model.document.nodes import has_controller, has_own_namespace, is_managed_bridge
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.identifiers import split_link_number, with_link_number
+from vswitchctl.model.document.vlan_interfaces import carrier_of
+from vswitchctl.model.identifiers import split_end, split_link_number, with_link_number
 from vswitchctl.model.state.resources import PortKey
-from vswitchctl.model.topology import Overlay, Topology
-from vswitchctl.topology.graph.paths import wires
+from vswitchctl.model.topology import Bridge, Overlay, Topology
+from vswitchctl.topology.graph.paths import Hop, wires
 from vswitchctl.topology.queries.infrastructure import infrastructure
 
 
@@ -29,8 +32,31 @@ def linked_bridges(topology: Topology, bridge: str) -> set[str]:
     return {name for name in found if is_managed_bridge(switches.nodes[name])}
 
 
+@derived(*PLACEMENT)
+def device_links(topology: Topology) -> frozenset[Hop]:
+    """Return the `link_key` of each link that is held by setting a device down, because no paths avoid it.
+
+    Such a link joins a bridge to a namespace or to a bridge with a controller. An interface with VLANs is
+    left out, because each of its VLANs has a device of its own.
+    """
+    with_vlans = set[str]()
+    for link in topology.links:
+        if link.kind == "vlan":
+            with_vlans.update(map(carrier_of, link.ends))
+    found = set()
+    for link in topology.links:
+        for end, peer in link.ways:
+            node = topology.nodes[split_end(peer).node]
+            is_namespace = has_own_namespace(node) and carrier_of(peer) not in with_vlans
+            if type(topology.nodes.get(end)) is Bridge and (is_namespace or has_controller(node)):
+                found.add(link_key(end, peer))
+    return frozenset(found)
+
+
 def has_link(topology: Topology, a: str, end: str) -> bool:
-    """Check whether a topology has the link or tunnel whose `link_key` is (a, end)."""
+    """Check whether a topology has the link or tunnel whose `link_key` is (a, end), and can hold it down."""
+    if (a, end) in device_links(topology):
+        return True
     b, number = split_link_number(end)
     return b in linked_bridges(topology, a) and number in wires(topology).link_numbers(a, b)
 

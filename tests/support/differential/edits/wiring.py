@@ -64,6 +64,8 @@ def add_controller_bridge(draft: Draft) -> None:
             "bridge": draft.choose_bridge(),
         }
         draft.add_endpoint("pupil", network, 17, "sdn")
+        if draft.random.random() < 0.5:
+            draft.document["nodes"]["sdn"]["protocols"] = ["OpenFlow13"]
 
 
 WEIGHTS = {

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from itertools import combinations
+from pathlib import Path
 from random import Random
 
 import networkx as nx
@@ -19,7 +21,8 @@ from vswitchctl.intent.topologies.row_decoding import numbers_only, to_stored
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology import from_networkx, load_text
+from vswitchctl.topology import from_networkx, load, load_text
+from vswitchctl.topology.formats.networkx_io import dump_graphml, dump_yaml, plain
 from vswitchctl.topology.queries import controller_ports
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers
 
@@ -63,6 +66,30 @@ def test_a_stated_number_prevails_and_stays() -> None:
     assert numbers_after("ab ac", "ab", "ab ad2", "ab ac ad2") == {"b": 1, "c": 3, "d": 2}
     assert numbers_after("ab7", "ab ac") == {"b": 7, "c": 8}
     assert numbers_after("ab40000", "ab ac") == {"b": 40000, "c": 1}
+
+
+@pytest.mark.parametrize(
+    ("ofports", "text"),
+    [
+        ({"a": 7}, "port 7 of bridge 'a' already leads to 'b'"),
+        ({"b": 1}, "'b' is not a bridge at an end of this link"),
+        ({"a": 0}, "out of range"),
+    ],
+)
+def test_a_wrong_number_is_refused(ofports: dict[str, int], text: str) -> None:
+    document = plain(linked("ab7", "ac"))
+    document["links"][1]["ofports"] = ofports
+    assert text in load_text(json.dumps(document)).errors[0].message
+
+
+@pytest.mark.parametrize(("suffix", "dump"), [("yaml", dump_yaml), ("graphml", dump_graphml)])
+def test_an_export_keeps_the_numbers_and_versions(suffix: str, dump: Callable, tmp_path: Path) -> None:
+    document = plain(linked("ab7", "ac"))
+    document["nodes"]["a"]["protocols"] = "OpenFlow13"
+    topology = load_text(json.dumps(document)).require()
+    file = tmp_path / f"sdn.{suffix}"
+    file.write_text(dump(topology))
+    assert load(file).require() == topology
 
 
 def test_a_plan_shows_the_numbers_that_the_file_does_not_state() -> None:
