@@ -54,6 +54,7 @@ OF_NOTHING = {
     "libvirt network '%s' was not deleted, because these VMs still use the network: %s",
     "cannot delete libvirt network '%s': %s",
     "cannot reconcile now: %s",
+    "the process that relays the connections to controllers has died",
     "loaded the nftables table %s, which forwards through %s",
     "the audit record in %s is damaged, so its entries are lost",
     "cannot save the latest entries of the audit records: %s",

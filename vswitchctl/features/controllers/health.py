@@ -44,7 +44,10 @@ def _last_error(settings: Settings, controller: Mapping[str, Any]) -> str:
         relay_error = error_file(settings.run_dir, socket_name).read_text()
     except OSError:
         relay_error = ""
-    return relay_error or str(controller["status"].get("last_error", ""))
+    error = str(controller["status"].get("last_error", ""))
+    # A new bridge makes its first attempt before the daemon has created the socket.
+    is_outdated = error == os.strerror(errno.ENOENT) and (settings.ovs_rundir / socket_name).exists()
+    return relay_error or ("" if is_outdated else error)
 
 
 def _remedy(bridge: Bridge, host: str, error: str) -> str:

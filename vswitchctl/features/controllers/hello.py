@@ -40,7 +40,7 @@ def read_hello(peer: socket.socket) -> set[int]:
             return {version for version in VERSION_NAMES if bitmap & (1 << version)}
         padded_size = max(8, (size + 7) // 8 * 8)
         body = body[padded_size:]
-    return {version for version in VERSION_NAMES if version <= highest}
+    return {number for number in VERSION_NAMES if number <= highest}
 
 
 def _read(peer: socket.socket, size: int) -> bytes:
