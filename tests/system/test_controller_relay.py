@@ -1,17 +1,24 @@
-"""A bridge offers its controller only the chosen versions, and the daemon can still read it."""
+"""A bridge offers its controller only the chosen versions, and reaches it under any user."""
 
 from __future__ import annotations
 
+import os
+import subprocess
+from contextlib import ExitStack
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import yaml
 
 from tests.support.daemon.servers import crash_and_return
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from tests.support.differential.controller import learning_controller
 from tests.support.scenarios.ryu_apps import controller
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
+from vswitchctl.features.controllers.relay import Destination
+from vswitchctl.features.controllers.runtime import ControllerSockets
 
 stack = fresh_stack
 
@@ -80,3 +87,26 @@ def test_a_controller_is_offered_the_chosen_versions(stack: Stack, tmp_path: Pat
 
         apply("OpenFlow10", "OpenFlow12", "OpenFlow14")
         until(lambda: "Check that the controller speaks OpenFlow12" in status(), "the status names the cause")
+
+
+def test_only_the_user_of_the_switch_reaches_a_private_socket(tmp_path: Path) -> None:
+    switch_user, other_user = 65534, 65533
+
+    def greet(path: Path, user: int) -> subprocess.CompletedProcess[str]:
+        command = ["ovs-ofctl", "-O", "OpenFlow13", "probe", f"unix:{path}"]
+        return subprocess.run(command, user=user, group=user, capture_output=True, text=True, check=False)
+
+    private = tmp_path / "app.sock"
+    with ExitStack() as cleanup:
+        rundir = Path(cleanup.enter_context(TemporaryDirectory(dir="/tmp")))
+        rundir.chmod(0o755)
+        os.chown(rundir, switch_user, switch_user)
+        cleanup.enter_context(learning_controller(str(private)))
+        private.chmod(0o600)
+        sockets = ControllerSockets(lambda: rundir, tmp_path)
+        sockets.apply({"relay": Destination(f"unix:{private}")}, None)
+        cleanup.callback(sockets.apply, {"relay": None}, None)
+
+        assert "Permission denied" in greet(private, switch_user).stderr
+        assert greet(rundir / "relay", switch_user).returncode == 0
+        assert "Permission denied" in greet(rundir / "relay", other_user).stderr

@@ -79,7 +79,7 @@ def _start_copier() -> socket.socket:
     with theirs:
         subprocess.run(
             [sys.executable, "-IS", copier.__file__],  # These options leave only the standard library.
-            stdin=theirs,
+            stdin=theirs.fileno(),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             cwd="/",
