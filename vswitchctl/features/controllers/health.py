@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -15,13 +16,14 @@ from vswitchctl.drivers.ovsdb.select import as_list, select
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.controllers.relay import error_file
 from vswitchctl.model.document.controllers import UNIX
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.topology import Bridge
 from vswitchctl.model.views.health import Health
 from vswitchctl.settings import Settings
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
-_NOT_LISTENING: Final = (os.strerror(errno.ECONNREFUSED), os.strerror(errno.ENOENT))
+_NOT_LISTENING: Final = ("", os.strerror(errno.ECONNREFUSED), os.strerror(errno.ENOENT))
 
 
 def _connection_errors(settings: Settings) -> dict[str, str | None]:
@@ -44,10 +46,23 @@ def _last_error(settings: Settings, controller: Mapping[str, Any]) -> str:
         relay_error = error_file(settings.run_dir, socket_name).read_text()
     except OSError:
         relay_error = ""
-    error = str(controller["status"].get("last_error", ""))
-    # A new bridge makes its first attempt before the daemon has created the socket.
-    is_outdated = error == os.strerror(errno.ENOENT) and (settings.ovs_rundir / socket_name).exists()
-    return relay_error or ("" if is_outdated else error)
+    return relay_error or str(controller["status"].get("last_error", ""))
+
+
+def _is_connecting(address: str, error: str) -> bool:
+    """Check whether a running controller may be connected already, although Open vSwitch does not say so.
+
+    Open vSwitch updates the row every 5 seconds (run_stats_update in vswitchd/bridge.c). A new bridge also
+    makes its first attempt before the daemon has created the socket in the run directory.
+    """
+    if error not in ("", os.strerror(errno.ENOENT)) or address.startswith("ssl:"):
+        return False
+    if address.startswith(UNIX):
+        return Path(address.removeprefix(UNIX)).is_socket()
+    tables = (table.read_text() for table in Path("/proc/self/net").glob("tcp*"))
+    # A line has the local address and port, an empty remote address, and the state TCP_LISTEN (proc_net(5)).
+    listener = re.compile(f":{parse_server_address(address).port:04X} 0+:0000 0A ")
+    return any(map(listener.search, tables))
 
 
 def _remedy(bridge: Bridge, host: str, error: str) -> str:
@@ -81,18 +96,19 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
                 continue
             owner = bridges[name].owner
             view = partial(Fault, kind="switch", name=name, topology=owner.topology, entity=owner.entity)
-            error = errors.get(name, "Open vSwitch does not have the address")
+            error = errors.get(name, "")
             if error is None:
                 reason = f"the controller {node.controller} decides what its bridges forward"
                 yield view(severity=Health.UNCHECKED, reason=reason)
                 continue
-            if not error:  # Open vSwitch updates the row every 5 seconds (run_stats_update in bridge.c).
+            if _is_connecting(node.controller or "", error):
                 reason = f"Open vSwitch has not said yet whether it reaches the controller {node.controller}"
                 yield view(severity=Health.UNCHECKED, reason=reason)
                 continue
+            quoted_error = f" ({error})" if error else ""
             yield view(
                 severity=Health.DEGRADED,
-                reason=f"bridge {name} is not connected to its controller {node.controller} ({error}), "
+                reason=f"bridge {name} is not connected to its controller {node.controller}{quoted_error}, "
                 "so it forwards only what its present flows allow",
                 remedy=_remedy(node, snapshot.host, error),
                 source=stored.source(owner.entity),

@@ -42,12 +42,12 @@ def device_links(topology: Topology) -> frozenset[Hop]:
     with_vlans = set[str]()
     for link in topology.links:
         if link.kind == "vlan":
-            with_vlans.update(map(carrier_of, link.ends))
+            with_vlans.update(link.ends, map(carrier_of, link.ends))
     found = set()
     for link in topology.links:
         for end, peer in link.ways:
             node = topology.nodes[split_end(peer).node]
-            is_namespace = has_own_namespace(node) and carrier_of(peer) not in with_vlans
+            is_namespace = has_own_namespace(node) and peer not in with_vlans
             if type(topology.nodes.get(end)) is Bridge and (is_namespace or has_controller(node)):
                 found.add(link_key(end, peer))
     return frozenset(found)
