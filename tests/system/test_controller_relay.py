@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from threading import Thread
 
 import yaml
 
 from tests.support.daemon.servers import crash_and_return
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
-from tests.support.differential.controller import learning_controller
 from tests.support.scenarios.ryu_apps import controller
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
+from vswitchctl.features.controllers.hello import encode_hello, read_hello
 from vswitchctl.features.controllers.relay import Destination
 from vswitchctl.features.controllers.runtime import ControllerSockets
 
@@ -89,6 +91,15 @@ def test_a_controller_is_offered_the_chosen_versions(stack: Stack, tmp_path: Pat
         until(lambda: "Check that the controller speaks OpenFlow12" in status(), "the status names the cause")
 
 
+def answer_one_echo(listener: socket.socket) -> None:
+    with listener.accept()[0] as connection:
+        read_hello(connection)
+        connection.sendall(encode_hello({4}))
+        request = connection.recv(1024)
+        connection.sendall(request[:1] + b"\3" + request[2:])  # The second byte is OFPT_ECHO_REPLY.
+        connection.recv(1)
+
+
 def test_only_the_user_of_the_switch_reaches_a_private_socket(tmp_path: Path) -> None:
     switch_user, other_user = 65534, 65533
 
@@ -101,7 +112,8 @@ def test_only_the_user_of_the_switch_reaches_a_private_socket(tmp_path: Path) ->
         rundir = Path(cleanup.enter_context(TemporaryDirectory(dir="/tmp")))
         rundir.chmod(0o755)
         os.chown(rundir, switch_user, switch_user)
-        cleanup.enter_context(learning_controller(str(private)))
+        listener = cleanup.enter_context(socket.create_server(str(private), family=socket.AF_UNIX))
+        Thread(target=answer_one_echo, args=(listener,), daemon=True).start()
         private.chmod(0o600)
         sockets = ControllerSockets(lambda: rundir, tmp_path)
         sockets.apply({"relay": Destination(f"unix:{private}")}, None)
