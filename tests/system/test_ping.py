@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.samples.flat_lan import flat_lan
 from tests.support.scenarios.ryu_apps import controller
 from tests.support.traffic.pings import until_pinged
 from vswitchctl.diagnostics.verification.ping_service import MAX_RUNNING
@@ -73,11 +74,7 @@ def apply(stack: Stack, directory: Path, text: str) -> None:
 
 
 def lan(size: int, **bridge: str) -> str:
-    nodes = {"s1": {"kind": "bridge", **bridge}}
-    for number in range(1, size + 1):
-        interface = {"network": "lan", "ip": f"10.0.0.{number}/24"}
-        nodes[f"h{number}"] = {"kind": "namespace", "bridge": "s1", "interfaces": {"eth0": interface}}
-    return json.dumps({"name": "t", "networks": {"lan": {"subnets": ["10.0.0.0/24"]}}, "nodes": nodes})
+    return json.dumps(flat_lan(size, **bridge))
 
 
 def result_of(stack: Stack, *arguments: str, code: int = 0) -> dict:

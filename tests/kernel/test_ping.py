@@ -1,0 +1,24 @@
+"""`vswitchctl ping` on a kernel that has netem, and the default limit of 1,024 neighbours."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from tests.support.daemon.stack import Stack
+from tests.support.samples.flat_lan import flat_lan
+
+
+def test_the_round_trip_time_is_that_of_a_slow_link(stack: Stack, tmp_path: Path) -> None:
+    topology = flat_lan(2)
+    topology["links"][0]["emulate"] = {"delay": "600ms"}
+    (tmp_path / "t.json").write_text(json.dumps(topology))
+    stack.apply(tmp_path / "t.json")
+    (result,) = stack.json("ping", "h1", "h2")["results"]
+    assert all(1200 <= time < 1800 for time in result["round_trips_ms"]), result
+
+
+def test_all_pairs_need_more_neighbours_than_the_kernel_holds(stack: Stack, tmp_path: Path) -> None:
+    (tmp_path / "t.json").write_text(json.dumps(flat_lan(40)))
+    stack.apply(tmp_path / "t.json")
+    assert "1560 pairs: 1560 replied" in stack.cli("ping", "--all", "--timeout", "6").replace(",", "")
