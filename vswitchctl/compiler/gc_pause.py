@@ -1,6 +1,7 @@
 """Pause Python's garbage collector while many objects are created, to avoid long delays.
 
-Afterwards, `gc.freeze` exempts the new objects from later collections.
+Afterwards, `gc.freeze` exempts the new objects from later collections. `daemon/garbage.py` frees the
+reference cycles among them.
 """
 
 from __future__ import annotations
@@ -32,19 +33,6 @@ CPU time is used instead of elapsed time, because every function is slow on a bu
 """
 
 
-CHECKED = 100
-"""The number of `gc.freeze` calls between two checks of how many objects are frozen.
-
-Checking after every call would be slow, because counting a million objects takes about 10 ms.
-"""
-
-GROWTH = 1.25
-"""A full garbage collection runs when the number of long-lived objects has grown by this factor.
-
-Python uses the same rule for its oldest generation (`long_lived_pending` in CPython's gcmodule.c).
-"""
-
-
 class _Pause:
     """A context manager that disables the garbage collector until the last thread has left the context."""
 
@@ -53,8 +41,7 @@ class _Pause:
         self._active_calls = 0
         self._was_enabled = False
         self._began = 0.0
-        self._freezes = 0
-        self._survivor_count = 0
+        self.after_freeze: Callable[[], None] | None = None
 
     def __enter__(self) -> None:
         with self._lock:
@@ -65,32 +52,25 @@ class _Pause:
             self._active_calls += 1
 
     def __exit__(self, *_exception: object) -> None:
-        try:  # Do not hold `self._lock` during garbage collection, because a finalizer could deadlock.
-            new_objects, _, _ = gc.get_count()
-            if new_objects >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG:
-                self._freeze()
-        finally:
-            with self._lock:
-                self._active_calls -= 1
-                if not self._active_calls and self._was_enabled:
-                    gc.enable()
-
-    def _freeze(self) -> None:
-        """Call `gc.freeze`, so that the garbage collector skips all existing objects.
-
-        Some frozen objects become garbage later and would leak memory. This method therefore occasionally
-        unfreezes all objects and runs a full collection.
-        """
-        gc.freeze()
-        self._freezes += 1
-        if self._freezes % CHECKED == 0 and gc.get_freeze_count() > self._survivor_count * GROWTH:
-            gc.unfreeze()
-            gc.collect()
+        new_objects, _, _ = gc.get_count()
+        should_freeze = new_objects >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG
+        if should_freeze:
             gc.freeze()
-            self._survivor_count = gc.get_freeze_count()
+        with self._lock:
+            self._active_calls -= 1
+            if not self._active_calls and self._was_enabled:
+                gc.enable()
+        after_freeze = self.after_freeze
+        if should_freeze and after_freeze is not None:
+            after_freeze()
 
 
 _PAUSE = _Pause()
+
+
+def watch_freezes(watcher: Callable[[], None] | None) -> None:
+    """Set the function that is called after each freeze. It must return at once."""
+    _PAUSE.after_freeze = watcher
 
 
 def without_collecting(function: Callable[P, T]) -> Callable[P, T]:

@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 
 from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.daemon.garbage import GarbageCollector
 from vswitchctl.daemon.host_name import NameKeeper, settle_name
 from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
 from vswitchctl.daemon.packet_in import create_dispatcher, without_acl_log
@@ -128,6 +129,8 @@ def run(settings: Settings, switch: Switch) -> None:
         from vswitchctl.daemon.serving import serve_api
 
         after_imports()
+        collector = GarbageCollector(is_changing=lambda: loop.begun() > loop.snapshot().last_pass.number)
+        stack.enter_context(closing(collector)).start()
         host_settings.start()
         serve_api(
             settings=settings,

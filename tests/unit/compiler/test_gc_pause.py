@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import threading
 import time
-import weakref
 
 import pytest
 
@@ -52,57 +51,6 @@ def test_what_long_work_made_is_not_looked_at_again(monkeypatch: pytest.MonkeyPa
     made = without_collecting(lambda: [[] for _ in range(100)])()
     try:
         assert gc.get_freeze_count() >= before + len(made)
-    finally:
-        gc.unfreeze()
-
-
-@pytest.mark.full  # It is too slow for the other tiers.
-def test_cycles_that_were_there_during_a_pause_are_freed_in_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each change of a topology leaves some: those of its request."""
-    monkeypatch.setattr(gc_pause, "LONG", 0.0)
-    monkeypatch.setattr(gc_pause, "CHECKED", 10)
-
-    class Request:
-        def __init__(self) -> None:
-            self.itself = self
-
-    there = weakref.WeakSet[Request]()
-    change = without_collecting(lambda: there.update(Request() for _ in range(1000)))
-    try:
-        gc.collect()
-        gc.freeze()
-        most = gc.get_freeze_count() // 2
-        for _ in range(most * 3 // 1000):
-            change()
-        assert len(there) < most
-    finally:
-        gc.unfreeze()
-        gc.collect()
-
-
-def test_a_finalizer_may_wait_for_a_thread_that_works_without_the_collector(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Like the finalizer of a connection that waits for a thread which reads rows."""
-    monkeypatch.setattr(gc_pause, "LONG", 0.0)
-    monkeypatch.setattr(gc_pause, "CHECKED", 1)
-    monkeypatch.setattr(gc_pause, "GROWTH", 0.0)
-    ended: list[bool] = []
-
-    class Connection:
-        def __init__(self) -> None:
-            self.itself = self
-
-        def __del__(self) -> None:
-            thread = threading.Thread(target=without_collecting(lambda: None), daemon=True)
-            thread.start()
-            thread.join(5)
-            ended.append(not thread.is_alive())
-
-    try:
-        without_collecting(Connection)()
-        without_collecting(lambda: None)()
-        assert ended == [True]
     finally:
         gc.unfreeze()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.changes.traffic.grouping import list_groups
@@ -52,7 +51,7 @@ class Comparison:
         self._sites = (Site(old, work, mentioned_vms(new)), Site(new, work, mentioned_vms(old)))
         self.groups = list_groups(*self._sites)
         self._areas = {group: _find_areas(group) for group in self.groups}
-        self._find_inside = cache(self._collect_inside)
+        self._inside: dict[tuple[Site, str, str], Ranges] = {}
         # The services that each receiver gains or loses for most addresses of the outside.
         self._changed_for_outside: dict[tuple[Group, bool], Ranges] = {}
 
@@ -89,7 +88,10 @@ class Comparison:
         """Return a group as the peer of `other`. An uplink hides the addresses that are inside for it."""
         if other is None or not group.port.is_uplink:
             return Side(group, NOTHING)
-        return Side(group, self._find_inside(other.site, group.port.network, other.port.network))
+        key = other.site, group.port.network, other.port.network
+        if key not in self._inside:
+            self._inside[key] = self._collect_inside(*key)
+        return Side(group, self._inside[key])
 
     def _collect_inside(self, site: Site, outer: str, network: str) -> Ranges:
         """Return the addresses that a network does not find behind the uplinks of the network `outer`.

@@ -61,6 +61,10 @@ class Batches:
                 return
             yield from self._run_batch(min(size, len(self._active)))
 
+    def abandon(self) -> None:
+        """Forget the traces that have not ended."""
+        self._active.clear()
+
     def _run_batch(self, size: int) -> Iterator[None]:
         batch = [self._active.popleft() for _ in range(size)]
         younger = self._active

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from functools import cached_property, lru_cache
+from functools import cached_property
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -59,12 +59,16 @@ class Expectations:
         work.lift_limit()
         self.site = Site(topology, work, replies=_REPLIES)
         self.endpoints: Mapping[str, Endpoint] = {one.end: one for one in _list_endpoints(self.site)}
-        # `pair(source, to)` returns the predictions for two endpoints, and remembers only the latest pair.
-        self.pair = lru_cache(maxsize=1)(self._build_pair)
+        self._latest_pair: tuple[str, str, Pair] | None = None
         self._verdicts: dict[tuple[int, int], tuple[Verdict, ...]] = {}
 
-    def _build_pair(self, source: str, to: str) -> Pair:
-        return Pair(self.endpoints[source], self.endpoints[to])
+    def pair(self, source: str, to: str) -> Pair:
+        """Return the predictions for two endpoints. Only the latest pair is remembered."""
+        latest = self._latest_pair
+        if latest is None or latest[:2] != (source, to):
+            latest = source, to, Pair(self.endpoints[source], self.endpoints[to])
+            self._latest_pair = latest
+        return latest[2]
 
     @cached_property
     def classes(self) -> tuple[list[Endpoint], ...]:

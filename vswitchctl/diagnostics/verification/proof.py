@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from copy import copy
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
@@ -186,7 +188,8 @@ class VerifyService:
         sample = choose_sample(expectations, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
         proof = _Proof(hosts, switches, stored, expectations, request.limit)
-        yield from proof.run(sample, sources, targets)
+        with closing(proof):
+            yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, expectations, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         # Treat each port mirror as a possible traffic leak, since flows cannot filter mirrored packets.
@@ -234,6 +237,10 @@ class VerifyService:
         return [view.model_copy(update={"host": host}) for view in views]
 
 
+def _count_error(counts: Counter[str], error: UserError) -> None:
+    counts[error.message] += 1
+
+
 class _Proof:
     """One run of the `verify` command.
 
@@ -256,8 +263,9 @@ class _Proof:
         routers = router_models(stored.topology)
         self._target_counts = Counter(entrance.entity for router in routers for entrance in router.entrances)
         self._senders: dict[str, Sender | UserError] = {}
-        self._unproven: dict[str, int] = {}
-        self._batches = Batches(switches.many, self._record_unproven, limit * TRACES_PER_PACKET)
+        self._unproven = Counter[str]()
+        record_unproven = partial(_count_error, self._unproven)
+        self._batches = Batches(switches.many, record_unproven, limit * TRACES_PER_PACKET)
         self._coverage = Coverage(switches.names, stored.topology.name)
         self._untraced = Counter[str]()
         """The number of checks of each kind that have not ended."""
@@ -291,6 +299,11 @@ class _Proof:
         self._note_left_out(sample, partly_traced=len(self._branching) - repeated)
         self._total = self._batches.ended
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
+
+    def close(self) -> None:
+        """Drop the remaining checks, which refer to this object and would keep it in a reference cycle."""
+        self._branching.clear()
+        self._batches.abandon()
 
     def progress(self) -> VerifyProgress:
         return VerifyProgress(done=self._batches.ended, total=self._total, traces=self._batches.used)
@@ -482,9 +495,6 @@ class _Proof:
         if len(self.unknowns) < MAX_UNPROVEN_REASONS:
             self.unknowns[reason] = UnknownView(kind=kind, reason=reason, remedy=remedy)
 
-    def _record_unproven(self, error: UserError) -> None:
-        self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
-
     def _counted(self, source: str, trace: TraceGenerator[bool], questions: int = 1) -> TraceGenerator[bool]:
         """Run a packet trace, and record a failure to trace the whole path.
 
@@ -511,10 +521,11 @@ class _Proof:
                 refuse_controlled(found)
                 self._senders[end] = found
             except UserError as error:
-                self._senders[end] = error
+                # A copy has no traceback, whose frames would form a reference cycle with this object.
+                self._senders[end] = copy(error)
         sender = self._senders[end]
         if isinstance(sender, UserError):
-            raise sender
+            raise copy(sender)
         return sender
 
     def _verify_flooding(self, end: str, paths: PathChoice) -> TraceGenerator[bool]:

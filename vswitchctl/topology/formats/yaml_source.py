@@ -165,20 +165,14 @@ class _Composer:
         self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
-        self._event_handlers: dict[type[yaml.Event], Callable[[Any], None]] = {
-            yaml.ScalarEvent: self._scalar, yaml.AliasEvent: self._alias,
-            yaml.MappingStartEvent: self._start, yaml.SequenceStartEvent: self._start,
-            yaml.MappingEndEvent: self._end, yaml.SequenceEndEvent: self._end,
-            yaml.DocumentStartEvent: self._document, yaml.DocumentEndEvent: self._check_repeated_values,
-        }  # fmt: skip
 
     def feed(self, event: yaml.Event) -> None:
         line = event.start_mark.line + 1 if event.start_mark else 0
         if line != self.place.line:
             self.place = Place(self.source.place.file, line)
-        compose = self._event_handlers.get(type(event))
+        compose = _EVENT_HANDLERS.get(type(event))
         if compose is not None:
-            compose(event)
+            compose(self, event)
 
     def _stop(self, message: str, remedy: str) -> None:
         self.source.error(self.place.line, self._path(), message, remedy)
@@ -413,6 +407,15 @@ class _Composer:
                 for key, value in mapping.items():
                     if key not in container:
                         container.put(key, value, mapping.places[key])
+
+
+_EVENT_HANDLERS: dict[type[yaml.Event], Callable[[_Composer, Any], None]] = {
+    yaml.ScalarEvent: _Composer._scalar, yaml.AliasEvent: _Composer._alias,
+    yaml.MappingStartEvent: _Composer._start, yaml.SequenceStartEvent: _Composer._start,
+    yaml.MappingEndEvent: _Composer._end, yaml.SequenceEndEvent: _Composer._end,
+    yaml.DocumentStartEvent: _Composer._document, yaml.DocumentEndEvent: _Composer._check_repeated_values,
+}  # fmt: skip
+"""A composer must not hold its own bound methods, because that cycle would keep the whole file in memory."""
 
 
 def plain_value(text: str) -> Any:
