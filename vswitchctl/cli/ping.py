@@ -98,7 +98,7 @@ def ping(
             tenants = _endpoints_by_tenant(client, name, version)
             view = _ping_all(client, name, _pairs_of(name, tenants), options)
         else:
-            pair = PingPair.model_construct(source=source, to=to)
+            pair = PingPair.model_construct(source=source or "", to=to or "")
             view = client.ping(PingRequest.model_construct(pairs=(pair,), **options))
     if json:
         print_json(view)

@@ -47,7 +47,7 @@ def print_matrices(view: PingView, tenants: Mapping[str, Sequence[InterfaceView]
         if len(tenants) > 1:
             print_text(f"Tenant {tenant}")
         print_lines([*_matrix(interfaces, symbols), ""])
-    statuses = Counter(result.status for result in view.results)
+    statuses = Counter[str](result.status for result in view.results)
     parts = [f"{statuses[one]} {MEANINGS[one]} ({SYMBOLS[one]})" for one in SYMBOLS if statuses[one]]
     print_lines([f"{counted(len(view.results), 'pair')}: {', '.join(parts)}"])
     if any(result.round_trips_ms for result in view.results):

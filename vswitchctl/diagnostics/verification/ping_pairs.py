@@ -82,7 +82,7 @@ class _Chooser:
                     f"'{names.source}' and '{names.to}' are the same node, so no ping would cross a network",
                     "name two different nodes",
                 )
-            # A VM's NIC is no endpoint if it only carries VLAN interfaces.
+            # A VM's NIC is not an endpoint if it only carries VLAN interfaces.
             if source in self._endpoints and to in self._endpoints:
                 candidates.append(self._examine(source, to))
         if not candidates:
