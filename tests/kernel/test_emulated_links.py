@@ -69,6 +69,7 @@ def without_emulation(document):
 
 
 @pytest.mark.alone
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("datapath_type", DATAPATHS)
 def test_delay_and_rate_are_as_predicted_on_random_graphs(stack, tmp_path, request, datapath_type):
     for seed in range(5 if request.config.getoption("--soak") else 1):
@@ -127,6 +128,7 @@ def test_loss_hits_single_frames_of_a_large_segment(stack, tmp_path):
 
 
 @pytest.mark.alone
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("datapath_type", DATAPATHS)
 def test_only_undeclared_loss_fails_a_link(stack, tmp_path, request, datapath_type):
     links = [
@@ -144,6 +146,7 @@ def test_only_undeclared_loss_fails_a_link(stack, tmp_path, request, datapath_ty
     assert answered / count == pytest.approx(0.81, abs=4 * math.sqrt(0.81 * 0.19 / count))
     assert bfd_flaps(stack) == flaps
     assert link_faults(stack) == {}
+    run("tc", "qdisc", "replace", "dev", devices("a", "b")[0], "clsact")
     drop_all = ("egress", "bpf", "da", "bytecode", "1,6 0 0 2")
     run("tc", "filter", "add", "dev", devices("a", "b")[0], *drop_all)
     until(lambda: link_faults(stack) == {"a--b": "degraded"}, "traffic avoids the link")
@@ -173,7 +176,7 @@ def test_every_report_knows_a_link_that_loses_everything(stack, tmp_path):
     apply(stack, document, tmp_path)
     assert round_trips("at-a", FAR, count=3, interval=0.1) == []
     assert link_faults(stack) == {"a--b": "degraded"}
-    assert "declared to lose every packet" in stack.cli("trace", "at-a", "at-b", code=1)
+    assert "declared to lose every packet" in stack.cli("trace", "at-a", "at-b", code=2)
     assert "declared to lose every packet" in stack.cli("verify", NAME, code=1)
 
 

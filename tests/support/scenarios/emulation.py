@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import socket
-import statistics
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -38,7 +37,8 @@ def round_trips(namespace: str, address: str, count: int, interval: float) -> li
 
 
 def round_trip(namespace: str, address: str) -> float:
-    return statistics.median(round_trips(namespace, address, count=15, interval=0.05))
+    """Return the shortest time of several pings, because a busy machine only adds to it."""
+    return min(round_trips(namespace, address, count=20, interval=0.1))
 
 
 @contextmanager
