@@ -177,7 +177,7 @@ def test_every_report_knows_a_link_that_loses_everything(stack, tmp_path):
     assert round_trips("at-a", FAR, count=3, interval=0.1) == []
     assert link_faults(stack) == {"a--b": "degraded"}
     assert "declared to lose every packet" in stack.cli("trace", "at-a", "at-b", code=2)
-    assert "declared to lose every packet" in stack.cli("verify", NAME, code=1)
+    assert "faults block 2 pairs" in stack.cli("verify", NAME, code=1)
 
 
 def test_probes_wait_for_a_slow_link(stack, tmp_path):
@@ -198,7 +198,11 @@ def test_health_checks_and_next_hops_ignore_declared_values(stack, tmp_path, dat
             "networks": ["web"],
             "outside": "wan",
             "nat": "192.0.2.9",
-            "routes": [{"to": "10.9.0.0/24", "via": "10.1.0.1"}, {"to": "fd00:9::/64", "via": "fd00:1::1"}],
+            "routes": [
+                {"to": "0.0.0.0/0", "via": "192.0.2.1"},
+                {"to": "10.9.0.0/24", "via": "10.1.0.1"},
+                {"to": "fd00:9::/64", "via": "fd00:1::1"},
+            ],
             "forwards": [{"port": PORT, "to": "at-b:eth0", "check": "tcp"}],
         }
     }
