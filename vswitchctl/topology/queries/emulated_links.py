@@ -18,11 +18,11 @@ def links_with_total_loss(topology: Topology) -> list[Link]:
 def longest_delay(topology: Topology) -> float:
     """Return the seconds that no path exceeds if it has each link between bridges, and two to endpoints."""
     between_bridges = 0.0
-    to_endpoint = 0.0
+    to_endpoints = []
     for link in emulated_links(topology):
         delay = link.emulate.delay_seconds + link.emulate.jitter_seconds if link.emulate else 0.0
         if all(topology.interface(end) is None for end in link.ends):
             between_bridges += delay
         else:
-            to_endpoint = max(to_endpoint, delay)
-    return between_bridges + 2 * to_endpoint
+            to_endpoints.append(delay)
+    return between_bridges + sum(sorted(to_endpoints)[-2:])
