@@ -111,6 +111,7 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
         yield from _list_handovers(change.before.topology, change.after.topology)
         yield from _list_removed_ports(change.before, change.after.topology)
         yield from _list_renumbered_ports(change.before, change.after.topology)
+        yield from list_reconnections(change.before.topology, change.after.topology)
 
 
 def _list_removed_ports(before: Stored, topology: Topology) -> Iterator[InterruptionView]:
@@ -143,6 +144,21 @@ def _list_renumbered_ports(before: Stored, topology: Topology) -> Iterator[Inter
                 message=f"moves {list_some(moves)} on bridge '{bridge}', so the controller's flows for these "
                 "ports are wrong until it replaces them",
             )
+
+
+def list_reconnections(old: Topology, new: Topology) -> Iterator[InterruptionView]:
+    old_bridges = controlled_bridges(old)
+    for name, bridge in controlled_bridges(new).items():
+        if name in old_bridges and _connection(old_bridges[name]) != _connection(bridge):
+            yield InterruptionView(
+                kind=InterruptionKind.RECREATED,
+                entity=Section.NODES.id(name),
+                message=f"closes the connection of bridge '{name}' to its controller, and opens a new one",
+            )
+
+
+def _connection(bridge: Bridge) -> tuple[object, ...]:
+    return bridge.controller, bridge.dpid, set(bridge.protocols)
 
 
 def _list_handovers(old: Topology, new: Topology) -> Iterator[InterruptionView]:

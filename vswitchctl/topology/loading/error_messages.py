@@ -201,8 +201,10 @@ def _explain_invalid_choice(details: ErrorDetails) -> ErrorExplanation:
             f"add an interface for each VLAN, as in '{name}.101: {{network: red-db}}' for VLAN tag 101",
             (),
         )
+    last_step = details["loc"][-1]
+    noun = "value" if isinstance(last_step, int) else last_step  # An item of a list has only an index.
     return (
-        f"unknown {details['loc'][-1]} {shown(value)}",
+        f"unknown {noun} {shown(value)}",
         suggest_name(str(value), allowed, "the valid values are"),
         (),
     )

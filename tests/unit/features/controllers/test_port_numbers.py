@@ -14,7 +14,7 @@ import pytest
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.errors import Conflict
-from vswitchctl.features.controllers.plan import warn_of_change
+from vswitchctl.features.controllers.plan import list_reconnections, warn_of_change
 from vswitchctl.intent.topologies.changed_rows import rebuild_rows
 from vswitchctl.intent.topologies.port_number_keys import read_port_numbers
 from vswitchctl.intent.topologies.row_decoding import numbers_only, to_stored
@@ -146,3 +146,12 @@ def test_damaged_numbers_do_not_stop_a_repair(text: str) -> None:
 def test_a_plan_warns_of_a_loop(links: str, loops: int) -> None:
     codes = [warning.code for warning in warn_of_change(linked(*links.split()), None)]
     assert codes.count("controller-loop") == loops
+
+
+def test_a_plan_names_the_bridge_whose_versions_change() -> None:
+    document = plain(linked("ab"))
+    document["nodes"]["a"]["protocols"] = "OpenFlow13"
+    edited = load_text(json.dumps(document)).require()
+    assert [view.entity for view in list_reconnections(linked("ab"), edited)] == ["nodes/a"]
+    document["nodes"]["a"]["protocols"] = "OpenFlow1.3"
+    assert load_text(json.dumps(document)).errors[0].message == "unknown value 'OpenFlow1.3'"
