@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
+from tests.support.fabrics import fat_tree, ring
 from tests.support.paths import ROOT
 from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import UserError
@@ -20,6 +21,7 @@ from vswitchctl.topology import TopologyBuilder, load
 from vswitchctl.topology.drawing.graphviz import to_dot, to_png, to_svg
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, Drawing
 from vswitchctl.topology.drawing.terminal import to_rich
+from vswitchctl.topology.loading.plain_data import load_data
 
 EXAMPLES = sorted((ROOT / "topologies").glob("*.yaml"))
 
@@ -112,6 +114,45 @@ def test_graphviz_takes_any_topology_in_any_state(topology: Topology, data: st.D
     status = {entity: data.draw(states) for entity in entities if data.draw(st.booleans())}
     assert "</svg>" in to_svg(topology, status)
     assert topology.name in on_terminal(topology, status)
+
+
+def positions(topology: Topology) -> dict[str, tuple[float, float]]:
+    """Return the place of each node's name in the SVG image, as (y, x)."""
+    root = ET.fromstring(to_svg(topology))  # noqa: S314 - graphviz wrote it just now
+    texts = root.iter("{http://www.w3.org/2000/svg}text")
+    places = {text.text: (float(text.attrib["y"]), float(text.attrib["x"])) for text in texts}
+    return {name: places[name] for name in topology.nodes}
+
+
+def test_a_fat_tree_is_drawn_in_rows_with_its_pods_together() -> None:
+    topology = load_data(fat_tree(), {}).require()
+    places = [f"{pod}-{position}" for pod in (1, 2, 3, 4) for position in (1, 2)]
+    expected = [f"core-{place}" for place in places[:4]]
+    for tier in ("agg", "edge", "h-edge"):
+        expected += [f"{tier}-{place}" for place in places]
+    drawn = positions(topology)
+    assert sorted(drawn, key=drawn.__getitem__) == expected
+    assert len({y for y, _ in drawn.values()}) == 4
+    text = on_terminal(topology)
+    assert re.findall(r"┌─ (\S+)", text) == expected[:20]
+    assert "↑ core-1-1 core-1-2" in text
+    assert "↓ edge-1-1 edge-1-2" in text
+
+
+def test_a_ring_is_not_drawn_in_rows() -> None:
+    topology = load_data(ring(6), {}).require()
+    assert "layout=neato" in to_dot(topology)
+    assert "↔ s1 s3" in on_terminal(topology)
+
+
+def test_the_legend_has_the_values_of_most_links_unless_one_emulates_nothing() -> None:
+    document = ring(6, emulate={"delay": "5ms"})
+    document["links"][0]["emulate"] = {"rate": "1mbit"}
+    topology = load_data(document, {}).require()
+    assert (to_dot(topology).count("delay 5ms"), to_dot(topology).count("rate 1mbit")) == (1, 1)
+    assert on_terminal(topology).count("delay 5ms") == 5
+    del document["links"][0]["emulate"]
+    assert to_dot(load_data(document, {}).require()).count("delay 5ms") == 5
 
 
 def test_a_large_topology_is_laid_out_by_force() -> None:

@@ -15,6 +15,7 @@ from vswitchctl.model.views.inventory import EntityStatus
 from vswitchctl.model.views.map import MapInterface, MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.topology.graph.physical_lans import lans_of, networks_of
+from vswitchctl.topology.graph.tiers import places_of
 from vswitchctl.topology.queries.routing import router_of
 
 MAX_NAMED_VLANS = 3
@@ -46,6 +47,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
     topology = detail.document
     host_by_node = placement(topology)
     routers = router_of(topology)
+    places = places_of(topology)
     for name, node in topology.nodes.items():
         interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
         if isinstance(node, LinuxBridge | Uplink) and node.network:
@@ -65,6 +67,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
         for interface in interfaces.values():
             addresses += map(strip_prefix_length, interface.ip)
             acls += interface.enforced_acls
+        tier, column = places.get(name, (None, None))
         yield MapNode(
             topology=topology.name,
             name=name,
@@ -87,6 +90,8 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             ),
             devices=node.interfaces if isinstance(node, Uplink) else (),
             vlans=tuple(sorted(node.trunk.values())) if isinstance(node, Uplink) else (),
+            tier=tier,
+            column=column,
             status=status,
             reason=reason,
             source=node_status.source if node_status is not None else None,

@@ -45,6 +45,14 @@ class MapNode(View):
     )
     devices: tuple[str, ...] = Field((), description="The network devices of the host that an uplink uses.")
     vlans: tuple[int, ...] = Field((), description="The VLAN IDs that an uplink carries, in ascending order.")
+    tier: int | None = Field(
+        None,
+        description=(
+            "The row of a bridge in a drawing, which is its distance from the nearest bridge with endpoints. "
+            "Null for other nodes, and for the bridges of a ring or a mesh."
+        ),
+    )
+    column: int | None = Field(None, description="The position of the bridge in that row, from the left.")
     status: Status
     reason: str = ""
     source: str | None = Field(None, description="The 'file:line' that declares the node, if known.")

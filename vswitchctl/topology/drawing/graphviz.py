@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import subprocess
+from collections import Counter
 from collections.abc import Iterator
 from html import escape
+from itertools import chain
 from typing import Final, Literal
 
 from vswitchctl.distribution import GRAPHVIZ, install_remedy
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.entity_id import Section, interface_id
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
@@ -50,6 +53,12 @@ _MAX_NEATO_NODES: Final = 120
 
 Larger graphs use sfdp, because neato needs 9 s for 275 nodes, while sfdp draws 1,100 nodes in 0.6 s.
 """
+_MAX_DOT_LINKS: Final = 400
+"""The maximum number of links for a drawing in rows, which is enough for a fat tree of eight pods."""
+_MIN_LINKS_FOR_LEGEND: Final = 6
+"""Fewer links between switches have room for a label each."""
+_ROW_GAP_INCHES: Final = 0.15
+"""The gap between rows grows by this much for each switch of the widest row, to keep long lines apart."""
 _GRAPHVIZ_TIMEOUT: Final = 60
 """The time in seconds that Graphviz may take to render an image."""
 
@@ -62,11 +71,9 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
     the status to show next to each node, interface and link.
     """
     drawing = Drawing(topology, status or {})
-    large = len(topology.nodes) > _MAX_NEATO_NODES
-    layout = "layout=sfdp, splines=line" if large else "layout=neato, mode=major, splines=true"
     lines = [
         f"graph {_quoted(topology.name)} {{",
-        f'  graph [{layout}, overlap=prism, sep="+8", start=7, pad=0.3, bgcolor=white, '
+        f"  graph [{_layout(drawing)}, pad=0.3, bgcolor=white, "
         f"fontname={_quoted(_FONT)}, labelloc=b, labeljust=l, label=<{_legend(drawing)}>];",
         f'  node [fontname={_quoted(_FONT)}, fontsize=11, penwidth=1.4, margin="0.12,0.07"];',
         f"  edge [fontname={_quoted(_FONT)}, fontsize=9, color={_quoted(_FAINT)}];",
@@ -75,9 +82,35 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
             for name, node in topology.nodes.items()
         ),
         *(f"  {line}" for line in _edge_statements(drawing)),
+        *(f"  {line}" for line in _rank_statements(drawing)),
         "}",
     ]
     return "\n".join(lines) + "\n"
+
+
+def _has_rows(drawing: Drawing) -> bool:
+    """Check whether all linked switches have places, and are few enough for the layout engine dot."""
+    linked = {name for name, others in drawing.neighbours.items() if others}
+    is_small = len(drawing.topology.links) <= _MAX_DOT_LINKS
+    return bool(linked) and linked <= drawing.places.keys() and is_small
+
+
+def _layout(drawing: Drawing) -> str:
+    if _has_rows(drawing):
+        widest = max(map(len, drawing.rows))
+        return f"layout=dot, splines=line, nodesep=0.4, ranksep={max(0.7, widest * _ROW_GAP_INCHES):.1f}"
+    separation = 'overlap=prism, sep="+8", start=7'
+    if len(drawing.topology.nodes) > _MAX_NEATO_NODES:
+        return f"layout=sfdp, splines=line, {separation}"
+    return f"layout=neato, mode=major, splines=true, {separation}"
+
+
+def _rank_statements(drawing: Drawing) -> Iterator[str]:
+    """Yield a subgraph for each row. Its invisible edges keep dot from changing the order."""
+    if _has_rows(drawing):
+        for row in drawing.rows:
+            names = " -- ".join(map(_quoted, row))
+            yield f"{{rank=same; edge [style=invis]; {names}}}"
 
 
 def to_svg(topology: Topology, status: Status | None = None) -> str:
@@ -227,16 +260,26 @@ def _edge_statements(drawing: Drawing) -> Iterator[str]:
     """
     switches = drawing.switches()
     loops = drawing.loop_links()
+    order = {name: number for number, name in enumerate(chain.from_iterable(drawing.rows))}
+    has_rows = _has_rows(drawing)
+    # With straight lines, dot puts a `label` far from its edge, whereas an `xlabel` is placed beside it.
+    label_key = "xlabel" if has_rows else "label"
+    usual = _usual_emulation(drawing)
     for link in drawing.topology.links:
         a, b = (split_end(end).node for end in link.ends)
-        if b in switches and a not in switches:
+        is_b_first = a in order and b in order and order[b] < order[a]
+        if is_b_first or (b in switches and a not in switches):
             a, b = b, a
         if a in switches and b in switches:
-            yield _edge(a, b, _trunk_link_attributes(drawing, link, in_loop=link_name(link) in loops))
+            status = drawing.of(Section.LINKS.id(link_name(link)))
+            emulation = None if link.emulate == usual else link.emulate
+            label = _link_label(format_link_label(link), emulation, status)
+            style = _trunk_link_style(link, status, in_loop=link_name(link) in loops)
+            yield _edge(a, b, _format_attributes(**style, **{label_key: label}))
         elif isinstance(drawing.topology.nodes.get(b), Uplink):
-            yield _edge(b, a, _access_link_attributes(drawing, link, node_name=b))
+            yield _edge(b, a, _access_link_attributes(drawing, link, b, has_rows))
         else:
-            yield _edge(a, b, _access_link_attributes(drawing, link, node_name=b))
+            yield _edge(a, b, _access_link_attributes(drawing, link, b, has_rows))
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, Uplink) and node.lan in drawing.topology.nodes:
             line = _format_attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES)
@@ -247,17 +290,27 @@ def _edge(upper_node: str, lower_node: str, attributes: str) -> str:
     return f"{_quoted(upper_node)} -- {_quoted(lower_node)} [{attributes}];"
 
 
-def _trunk_link_attributes(drawing: Drawing, link: Link, in_loop: bool) -> str:
-    status = drawing.of(Section.LINKS.id(link_name(link)))
-    colour = STATUS_COLOURS.get(status, _INK if in_loop else NEUTRAL)
-    text = _in_small_font(format_link_label(link)) + _format_status(status)
-    label = f"<{_with_white_background(text)}>" if text else ""
-    style = "dashed" if link.kind == "veth" else "solid"
-    penwidth = "2.6" if in_loop else "1.6"
-    return _format_attributes(color=colour, penwidth=penwidth, style=style, len=_TRUNK_INCHES, label=label)
+def _trunk_link_style(link: Link, status: str, in_loop: bool) -> dict[str, str]:
+    return {
+        "color": STATUS_COLOURS.get(status, _INK if in_loop else NEUTRAL),
+        "penwidth": "2.6" if in_loop else "1.6",
+        "style": "dashed" if link.kind == "veth" else "solid",
+        "len": _TRUNK_INCHES,
+    }
 
 
-def _access_link_attributes(drawing: Drawing, link: Link, node_name: str) -> str:
+def _usual_emulation(drawing: Drawing) -> Emulation | None:
+    """Return the values that the legend states for all links between switches that have no label.
+
+    That would be wrong for a link that emulates nothing, so there are no such values if one exists.
+    """
+    emulations = [link.emulate for link in drawing.trunks()]
+    if len(emulations) < _MIN_LINKS_FOR_LEGEND or None in emulations:
+        return None
+    return Counter(emulations).most_common(1)[0][0]
+
+
+def _access_link_attributes(drawing: Drawing, link: Link, node_name: str, has_rows: bool) -> str:
     """Return the DOT attributes of the link between an endpoint and its switch.
 
     The link has the colour of the endpoint's tenant. If the endpoint has several interfaces, the label shows
@@ -268,11 +321,21 @@ def _access_link_attributes(drawing: Drawing, link: Link, node_name: str) -> str
     ends = map(split_end, link.ends)
     interface = next((end.interface for end in ends if end.node == node_name), "")
     has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1
-    text = _in_small_font(interface) if has_several_interfaces else ""
-    label = f"<{_with_white_background(text + _format_status(status))}>" if text or status else ""
+    # In rows, a heavy edge keeps a switch above its endpoints.
+    pull = {"weight": "10"} if isinstance(node, EndpointNode) and has_rows else {}
+    label = _link_label(interface if has_several_interfaces else "", link.emulate, status)
     return _format_attributes(
-        color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES, label=label
+        color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES, label=label, **pull
     )
+
+
+def _link_label(title: str, emulation: Emulation | None, status: str) -> str:
+    """Return the label of a link. It omits the normal status, which would cover the lines of a fabric."""
+    lines = [_in_small_font(title) + _format_status("" if status == "in-sync" else status)]
+    if emulation is not None:
+        lines += map(_in_small_font, emulation.summary.split(", "))
+    text = "<BR/>".join(filter(None, lines))
+    return f"<{_with_white_background(text)}>" if text else ""
 
 
 def _with_white_background(text: str) -> str:
@@ -294,6 +357,9 @@ def _legend(drawing: Drawing) -> str:
         swatch = f'<FONT COLOR="{drawing.tenant_colour(tenant)}" POINT-SIZE="14">\u25a0</FONT>'
         name = f'<FONT POINT-SIZE="11"><B>{escape(tenant)}</B></FONT>'
         lines.append(f"{swatch} {name}  {_in_small_font(', '.join(networks))}")
+    usual = _usual_emulation(drawing)
+    if usual is not None:
+        lines.append(_in_small_font(f"Links between switches without other values have {usual.summary}."))
     lines.append(f'<FONT POINT-SIZE="8" COLOR="{_FAINT}">{_LEGEND_TEXT}</FONT>')
     return "".join(f'{line}<BR ALIGN="LEFT"/>' for line in lines)
 

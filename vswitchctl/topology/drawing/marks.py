@@ -22,6 +22,7 @@ from vswitchctl.model.topology import (
     Uplink,
     link_name,
 )
+from vswitchctl.topology.graph.tiers import Place, places_of
 
 PALETTE: Final = ("#0072B2", "#D55E00", "#009E73", "#AA4499", "#B8860B", "#56B4E9", "#882255", "#6A7B00")
 """The colours of the tenants, chosen so that colour-blind readers can distinguish them.
@@ -116,6 +117,28 @@ class Drawing:
         """Return the links that connect two switches."""
         switches = self.switches()
         return tuple(link for link in self.topology.links if all(end in switches for end in link.ends))
+
+    @cached_property
+    def places(self) -> Mapping[str, Place]:
+        return places_of(self.topology)
+
+    @cached_property
+    def neighbours(self) -> Mapping[str, list[str]]:
+        """Map each switch to the switches that are linked to it."""
+        neighbours: dict[str, list[str]] = {name: [] for name in self.switches()}
+        for link in self.trunks():
+            for end, peer in link.ways:
+                if peer not in neighbours[end]:
+                    neighbours[end].append(peer)
+        return neighbours
+
+    @cached_property
+    def rows(self) -> list[list[str]]:
+        """Return the switches that have places in rows, beginning with the farthest from the endpoints."""
+        rows: dict[int, list[str]] = {}
+        for name in sorted(self.places, key=self.places.__getitem__):
+            rows.setdefault(self.places[name].tier, []).append(name)
+        return list(rows.values())[::-1]
 
     def attached(self, switch: str) -> tuple[Attached, ...]:
         """Return the endpoints and uplinks that are linked to a switch, in the order of the topology file."""

@@ -1,11 +1,13 @@
 """Draws a topology as text in a terminal.
 
-Each switch is a box that lists its endpoints. A table shows the links between the switches.
+Each switch is a box that lists its neighbours and its endpoints, and the switches of a fabric are in rows. A
+table describes the links between the switches.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from textwrap import wrap
 
 from rich.box import ROUNDED, SIMPLE_HEAD, SQUARE
 from rich.columns import Columns
@@ -17,6 +19,7 @@ from rich.text import Text
 from vswitchctl.model.entity_id import Section, interface_id
 from vswitchctl.model.identifiers import with_link_number
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay, Topology, Uplink, link_name
+from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, STATUS_MARKS, Attached, Drawing, Status
 from vswitchctl.topology.queries.through_host import exit_uplinks
 
@@ -25,6 +28,9 @@ WORST_FIRST = ("failed", "bypasses", "stale", "pending", "applying", "in-sync")
 
 An endpoint's node, interface and link each have a status. The drawing shows only the worst of the three.
 """
+
+_NEIGHBOURS_WIDTH = 20
+"""The neighbours of a switch continue on another line after this many characters."""
 
 
 def to_rich(topology: Topology, status: Status | None = None) -> Group:
@@ -35,10 +41,7 @@ def to_rich(topology: Topology, status: Status | None = None) -> Group:
     """
     drawing = Drawing(topology, status or {})
     parts: list[RenderableType] = [_title(drawing)]
-    switches = drawing.switches().items()
-    boxes = [_draw_switch(drawing, name, node) for name, node in switches if not isinstance(node, Overlay)]
-    if boxes:
-        parts.append(Columns(boxes, padding=(0, 1)))
+    parts += _draw_switches(drawing)
     if drawing.trunks():
         parts.append(_draw_trunk_table(drawing))
     parts += _describe_routers(drawing)
@@ -65,6 +68,37 @@ def _format_status(status: str) -> Text:
     )
 
 
+def _draw_switches(drawing: Drawing) -> Iterator[RenderableType]:
+    boxes = {}
+    for name, node in drawing.switches().items():
+        if not isinstance(node, Overlay):
+            boxes[name] = _draw_switch(drawing, name, node)
+    for row in drawing.rows:
+        tier = drawing.places[row[0]].tier
+        heading = f"{counted(tier, 'hop')} above the edge" if tier else "edge"
+        yield Text(heading, style="dim")
+        yield Columns([boxes.pop(name) for name in row], padding=(0, 1))
+    if boxes and drawing.rows:
+        yield Text("other switches", style="dim")
+    if boxes:
+        yield Columns(boxes.values(), padding=(0, 1))
+
+
+def _list_neighbours(drawing: Drawing, name: str) -> Iterator[Text]:
+    """Yield the switches above a switch, beside it and below it, each after an arrow."""
+    place = drawing.places.get(name)
+    names_by_arrow: dict[str, list[str]] = {"↑": [], "↔": [], "↓": []}
+    for other in drawing.neighbours[name]:
+        other_place = drawing.places.get(other)
+        if place is None or other_place is None or place.tier == other_place.tier:
+            names_by_arrow["↔"].append(other)
+        else:
+            names_by_arrow["↑" if other_place.tier > place.tier else "↓"].append(other)
+    for arrow, names in names_by_arrow.items():
+        for line in wrap(" ".join(names), _NEIGHBOURS_WIDTH, break_long_words=False, break_on_hyphens=False):
+            yield Text(f"{arrow} {line}", style="cyan")
+
+
 def _draw_switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
     """Return a panel that lists the endpoints of a switch, grouped by network."""
     grid = Table.grid(padding=(0, 1))
@@ -79,7 +113,10 @@ def _draw_switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Pan
                 Text("  ").append_text(_format_endpoint(drawing, attached)),
                 _format_addresses(drawing, attached),
             )
-    content: RenderableType = grid if groups else Text("no endpoints", style="dim")
+    lines: list[RenderableType] = list(_list_neighbours(drawing, name))
+    if groups:
+        lines.append(grid)
+    content = Group(*lines) if lines else Text("no endpoints", style="dim")
     title = (
         Text(name, style="bold")
         .append_text(_describe_switch(node))
@@ -154,9 +191,8 @@ def _draw_trunk_table(drawing: Drawing) -> Table:
         name = link_name(link)
         loop = Text("↻ in a loop", style="cyan") if name in loops else Text("only path", style="dim")
         ends = with_link_number(f"{a} ── {b}", link.number)
-        table.add_row(
-            ends, link.kind, str(link.cost), loop, _format_status(drawing.of(Section.LINKS.id(name)))
-        )
+        kind = f"{link.kind}, {link.emulate.summary}" if link.emulate else link.kind
+        table.add_row(ends, kind, str(link.cost), loop, _format_status(drawing.of(Section.LINKS.id(name))))
     return table
 
 
