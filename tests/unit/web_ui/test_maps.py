@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -15,11 +16,14 @@ from playwright.sync_api import Page, expect
 from scripts.bench.site_topology import WEB_PORTS, file_text
 from tests.support.api.memory_service import Stored
 from tests.support.api.served_tls import ServedTls
-from tests.support.browser import assert_accessible, save_screenshot, show
+from tests.support.browser import assert_accessible, rows, save_screenshot, show
+from tests.support.fabrics import fabric, fat_tree, leaf_spine_links, ring, ring_links
 from tests.support.paths import TOPOLOGIES
+from tests.support.waiting import until
 from tests.support.web_ui_map import drawn, find_overlaps, item, wait_until_drawn
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.migrations import MigrationView, Outcome
+from vswitchctl.model.views.top import TopView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.loading.plain_data import load_data
 
@@ -116,6 +120,86 @@ def test_no_line_crosses_a_label(api: ServedTls, open_ui: OpenUi, name: str) -> 
         line.setAttribute('d', `M${x} ${y + 18}h100`);
     }""")
     assert any("crosses the label" in problem for problem in find_overlaps(page)), "the check sees nothing"
+
+
+def drawn_rows(page: Page) -> list[list[str]]:
+    """Return the names of the cards from the top row to the bottom row, and from left to right."""
+    corners = page.locator(".map-card").evaluate_all("""cards => cards.map(card => {
+        const { e: x, f: y } = card.transform.baseVal[0].matrix;
+        return [y, x, card.dataset.id.split('/').at(-1)];
+    })""")
+    names: dict[float, list[str]] = {}
+    for y, _, name in sorted(corners):
+        names.setdefault(y, []).append(name)
+    return list(names.values())
+
+
+def show_topology(api: ServedTls, page: Page, document: Any) -> None:
+    serve(api, document)
+    refresh(page)
+    names = {name for name, node in document["nodes"].items() if node["kind"] == "bridge"}
+    until(lambda: drawn(page, "[data-kind=bridge]") == names, "the map has the new bridges")
+    assert find_overlaps(page) == []
+
+
+def test_a_fabric_is_in_rows_and_a_ring_is_round(api: ServedTls, open_ui: OpenUi) -> None:
+    page = open_ui("map/physical")
+    show_topology(api, page, fat_tree())
+    places = [f"{pod}-{position}" for pod in (1, 2, 3, 4) for position in (1, 2)]
+    assert drawn_rows(page) == [
+        [f"core-{place}" for place in places[:4]],
+        [f"agg-{place}" for place in places],
+        [f"edge-{place}" for place in places],
+    ]
+
+    leaf_spine = fabric([*leaf_spine_links(3, 2), ("leaf1", "leaf3")], ["leaf1", "leaf2", "leaf3"])
+    leaf_spine["nodes"]["wan"] = {"kind": "uplink", "interface": "eth9", "network": "lan"}
+    leaf_spine["links"] += [{"ends": ["wan", "leaf1"]}, {"ends": ["leaf2", "spine1"], "number": 2}]
+    show_topology(api, page, leaf_spine)
+    assert drawn_rows(page) == [["wan"], ["spine1", "spine2"], ["leaf1", "leaf2", "leaf3"]]
+    paths = page.locator(".map-wire").evaluate_all("lines => lines.map(line => line.getAttribute('d'))")
+    assert len(set(paths)) == 9
+
+    show_topology(api, page, ring(9))
+    centers = {name: center(page, f"node/{NAME}/{name}") for name, _ in ring_links(9)}
+    lengths = [math.dist(centers[a], centers[b]) for a, b in ring_links(9)]
+    assert max(lengths) < 1.6 * min(lengths)
+    assert math.dist(centers["s1"], centers["s5"]) > 1.8 * max(lengths)
+
+    # A mesh and a fabric that share a host are drawn apart.
+    mesh = [(f"m{a}", f"m{b}") for a, b in combinations(range(7), 2)]
+    show_topology(api, page, fabric([*mesh, *leaf_spine_links(2, 2)], ["m1", "leaf1", "leaf2"]))
+    assert ["leaf1", "leaf2"] in drawn_rows(page)
+
+
+def test_links_show_their_values_and_their_load(api: ServedTls, open_ui: OpenUi) -> None:
+    document = ring(5)
+    document["links"][0]["emulate"] = {"rate": "10mbit", "delay": "5ms", "loss": "1%"}
+    document["links"][5]["emulate"] = {"delay": "20ms"}
+    serve(api, document)
+    page = open_ui("map/physical")
+    label = page.locator(f'[data-label="{NAME}/links/s1--s2"] text')
+    expect(label).to_have_text(["10mbit · 5ms", "loss 1%"])
+    expect(item(page, f"node/{NAME}/h-s1").locator("text").last).to_have_text("20ms")
+    assert find_overlaps(page) == []
+
+    def port(bridge: str, link: str, rx: float, tx: float) -> TopView:
+        rates = {"rx_bytes_per_second": rx, "tx_bytes_per_second": tx}
+        return TopView(name=f"{bridge}:port", topology=NAME, entity=f"links/{link}", seconds=1, **rates)
+
+    # s1 offers 80 Mbit/s, of which the link carries 8. The link between s2 and s3 has only its probes.
+    api.service.top_views = (
+        port("s1", "s1--s2", 1000, 1e7),
+        port("s2", "s1--s2", 1e6, 1000),
+        port("s2", "s2--s3", 700, 700),
+        port("s1", "h-s1:eth0--s1", 1e7, 1000),
+    )
+    expect(label).to_have_text(["8.0 Mbit/s", "10mbit · 5ms", "loss 1%"])
+    assert drawn(page, "", "load") == {"s1--s2", "h-s1:eth0--s1"}
+    show(page, f"node/{NAME}/s1")
+    row = rows(page, "Links").filter(has_text="s1--s2").locator("td")
+    values = "rate 10mbit, delay 5ms, loss 1%"
+    expect(row).to_contain_text(["s1--s2", values, "8.0 Mbit/s", "8.0 kbit/s"])
 
 
 def test_1000_vms_fill_the_window_and_only_a_fault_is_red(api: ServedTls, open_ui: OpenUi) -> None:

@@ -53,7 +53,8 @@ def test_a_tenant_sees_only_its_own_objects_and_faults(open_ui, api) -> None:
     expect(page.locator("#health.ok")).to_contain_text("No fault found in your")
     expect(rows(page, "VMs").locator("td:first-child")).to_have_text(["red-1", "red-2", "red-3"])
     links = page.get_by_role("navigation", name="Main").get_by_role("link")
-    expect(links).to_have_text(["Overview", "Map", "VMs", "Networks", "Routers and NAT", "ACLs", "Traffic"])
+    titles = ["Overview", "Map", "VMs", "Networks", "Routers and NAT", "ACLs", "Traffic", "Flows"]
+    expect(links).to_have_text(titles)
     for link in reversed(links.all()):
         link.click()
         expect(link).to_have_attribute("aria-current", "page")

@@ -49,6 +49,8 @@ export interface TableProps<Row> {
   rowHeight?: number;
   /** Whether the table may use the remaining height of the view. */
   fill?: boolean;
+  /** Whether the rows are only a part of a list, so that the filter cannot find the others. */
+  isPartial?: boolean;
 }
 
 function filterRows<Row>(rows: readonly Row[], columns: Column<Row>[], filter: string): readonly Row[] {
@@ -127,7 +129,7 @@ export function Table<Row>(props: TableProps<Row>) {
         <div class="table-toolbar row">
           <input
             type="search"
-            placeholder="Filter"
+            placeholder={props.isPartial ? "Filter these rows" : "Filter"}
             aria-label={`Filter ${label}`}
             value={filter}
             onInput={(event) => {

@@ -5,6 +5,7 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { isPhone } from "../state/screen";
 import { prepareLayout } from "./layout";
+import { BusyChips, BusyLines, LinkLabels } from "./link_values";
 import type { Scene } from "./scene";
 import { type Marks, Shapes } from "./shapes";
 import { fontRevision, type Point, type Size } from "./sizes";
@@ -19,6 +20,8 @@ interface Props {
   selected?: string;
   /** The map is fitted to the window again whenever this value changes. */
   fitKey?: string;
+  /** Whether the links show their traffic, for which the map polls the rates of the ports. */
+  showsLoad?: boolean;
   onSelect: (id: string) => void;
   onToggle?: (id: string) => void;
   children?: ComponentChildren;
@@ -28,7 +31,8 @@ function itemId(event: Event): string {
   return (event.target as Element).closest("[data-id]")?.getAttribute("data-id") ?? "";
 }
 
-export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onToggle, children }: Props) {
+export function Canvas(props: Props) {
+  const { label, scene, marks, selected, fitKey, showsLoad, onSelect, onToggle, children } = props;
   const svg = useRef<SVGSVGElement>(null);
   const layer = useRef<SVGGElement>(null);
   const viewport = useRef<Viewport>();
@@ -38,7 +42,19 @@ export function Canvas({ label, scene, marks, selected, fitKey, onSelect, onTogg
   const [selectedSide, setSelectedSide] = useState("left");
   const arrange = useMemo(() => prepareLayout(scene), [scene, fontRevision.value, isPhone.value]);
   const drawing = useMemo(() => size && arrange(size), [arrange, size?.width, size?.height]);
-  const shapes = useMemo(() => drawing && <Shapes drawing={drawing} marks={marks} />, [drawing, marks]);
+  const shapes = useMemo(
+    () =>
+      drawing && (
+        <>
+          <Shapes drawing={drawing} marks={marks}>
+            {showsLoad && <BusyLines drawing={drawing} />}
+          </Shapes>
+          {showsLoad && <BusyChips drawing={drawing} />}
+          <LinkLabels drawing={drawing} showsLoad={showsLoad} />
+        </>
+      ),
+    [drawing, marks, showsLoad],
+  );
   const find = (id = "") => svg.current?.querySelector(`[data-id="${CSS.escape(id)}"]`);
 
   useLayoutEffect(() => {

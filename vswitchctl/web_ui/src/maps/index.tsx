@@ -6,6 +6,7 @@ import { faults } from "../state/health";
 import { doubt } from "../state/summary";
 import { migrations, networks, routers } from "../state/inventory";
 import { href, navigate, route } from "../state/router";
+import { isTenant } from "../state/session";
 import { tenantColor, tenantNames } from "../state/tenants";
 import { Canvas } from "./canvas";
 import { nodeId } from "./faults";
@@ -102,6 +103,7 @@ export function MapView() {
           fitKey={`${tenant} ${foldsAll}`}
           scene={scene}
           marks={marks}
+          showsLoad={isPhysical}
           selected={selected}
           onSelect={(select) => show({ select })}
           onToggle={toggle}
@@ -127,6 +129,7 @@ export function MapView() {
       )}
       <Legend
         tenant={tenant}
+        hasLoad={isPhysical && !isTenant.value}
         hasTunnels={Boolean(scene?.lines.some((line) => line.isTunnel))}
         onChoose={(tenant) => show({ tenant })}
       />
@@ -136,10 +139,12 @@ export function MapView() {
 
 function Legend({
   tenant,
+  hasLoad,
   hasTunnels,
   onChoose,
 }: {
   tenant: string;
+  hasLoad: boolean;
   hasTunnels: boolean;
   onChoose: (tenant: string) => void;
 }) {
@@ -161,6 +166,12 @@ function Legend({
         ))}
       </div>
       <div>
+        {hasLoad && (
+          <span>
+            <i class="key-load" />
+            load in the busier direction
+          </span>
+        )}
         {hasTunnels && (
           <span>
             <i class="key-tunnel" />

@@ -6,6 +6,7 @@ import { Facts, Remedy, StateBadge, TenantBadge } from "../components";
 import { formatRate } from "../format";
 import { portRates } from "../state/inventory";
 import { href, objectHref } from "../state/router";
+import { FlowsButton } from "../views/flow_links";
 import { type Item, kindName } from "./scene";
 import { isEndpoint, site } from "./site";
 import type { SiteNode } from "./site_types";
@@ -21,6 +22,11 @@ function describeRate(node: SiteNode): string {
   return ports.length
     ? formatRate(ports.reduce((sum, port) => sum + port.rx_bytes_per_second + port.tx_bytes_per_second, 0))
     : "";
+}
+
+function describeEmulation(node: SiteNode): string {
+  const values = site.value.cables.get(node)?.map(({ link }) => link.emulate) ?? [];
+  return values.filter(Boolean).join("; ");
 }
 
 export function Inspector({
@@ -50,6 +56,7 @@ export function Inspector({
     ["Networks", node?.networks.join(", ")],
     ["Addresses", node?.addresses.join(", ")],
     ["Traffic", node && describeRate(node)],
+    ["Emulates", node && isEndpoint(node) && describeEmulation(node)],
   ];
   return (
     <aside class="map-inspector" aria-label="Selected object">
@@ -82,6 +89,7 @@ export function Inspector({
             Trace from here
           </a>
         )}
+        {node && <FlowsButton node={node} class="small" />}
         {children}
       </div>
     </aside>

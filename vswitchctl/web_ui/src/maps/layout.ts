@@ -5,9 +5,18 @@
  * All lines to one shared card use the same lane, like the cable of a bus.
  */
 
-import { type GroupLayout, layOutGroup, moved, type PlacedCard } from "./group_layout";
+import { moved } from "./geometry";
+import { type GroupLayout, layOutGroup } from "./group_layout";
 import { type Chip, type Group, type Line, MAX_UNFOLDED_NODES, type Scene } from "./scene";
-import { type Box, type Point, type Size, sizeCard, type SizedCard } from "./sizes";
+import {
+  type Box,
+  type PlacedCard,
+  type Point,
+  type Size,
+  sizeCard,
+  type SizedCard,
+  type Waypoint,
+} from "./sizes";
 
 const GROUP_GAP = 16;
 const LANE_GAP = 14;
@@ -19,9 +28,9 @@ export type PlacedChip = Box & { chip: Chip; isDot: boolean };
 
 export interface PlacedLine {
   line: Line;
-  points: Point[];
+  points: Waypoint[];
   /** The part of the line that no other line shares. The state of the link is shown there. */
-  ownPoints: Point[];
+  ownPoints: Waypoint[];
 }
 
 export interface Drawing extends Size {

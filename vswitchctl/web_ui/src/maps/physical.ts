@@ -26,7 +26,7 @@ export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): S
     .filter(({ a, b }) => !isChip(site, a) && !isChip(site, b) && cardId(a) !== cardId(b))
     .map(({ a, b, ...link }): Line => {
       const isTunnel = a.host !== b.host && a.kind !== "lan" && b.kind !== "lan";
-      return { ...link, from: cardId(a), to: cardId(b), isTunnel };
+      return { ...link, from: cardId(a), to: cardId(b), isTunnel, declared: declaredLines(link) };
     });
   const groups = [...site.hosts.values()].map((host): Group => {
     const item = hostItem(host);
@@ -36,6 +36,14 @@ export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): S
     return { ...item, cards: buildCards(site, host.name, nodes), isFolded: false, hasFrame: true };
   });
   return { shared: buildCards(site, "", nodesOn("")), groups, lines };
+}
+
+/** Shorten a text such as "rate 10mbit, delay 5ms, loss 1%" to lines of two values. Older daemons send none. */
+function declaredLines({ emulate }: { emulate?: string }): string[] | undefined {
+  if (!emulate) return undefined;
+  const values = emulate.split(", ").map((value) => value.replace(/^(rate|delay) /, ""));
+  const lines = Map.groupBy(values, (_, index) => Math.floor(index / 2));
+  return [...lines.values()].map((pair) => pair.join(" · "));
 }
 
 function hostItem(host: SiteHost): Item {
@@ -106,6 +114,7 @@ function buildCards(site: Site, host: string, nodes: SiteNode[]): Card[] {
         key: `${node.id}#${index}`,
         link: link.id,
         note: addresses?.[0],
+        declared: declaredLines(link),
       };
       (cards.get(far) ?? others).chips.push(chip);
     });

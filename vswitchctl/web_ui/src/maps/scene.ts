@@ -28,6 +28,8 @@ export interface Chip extends Item {
   link?: string;
   /** A short text beside the name, such as an address. */
   note?: string;
+  /** The values that the link emulates, as lines of text. */
+  declared?: string[];
 }
 
 export interface Card extends Item {
@@ -46,6 +48,8 @@ export interface Line extends Condition {
   from: string;
   to: string;
   isTunnel?: boolean;
+  /** The values that the link emulates, as lines of text. */
+  declared?: string[];
 }
 
 export interface Scene {

@@ -13,6 +13,7 @@ import {
   Users,
   Waypoints,
 } from "lucide-preact";
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { tenantColor } from "../state/tenants";
 import type { Drawing, PlacedChip, PlacedLine } from "./layout";
@@ -26,6 +27,8 @@ import {
   shorten,
   TITLE_HEIGHT,
   TITLE_INDENT,
+  SMALL_HEIGHT,
+  type Waypoint,
 } from "./sizes";
 
 const ICONS = {
@@ -58,7 +61,14 @@ const MOVE_DURATION_MS = 1500;
 /** Additional CSS classes, such as "selected" or "path", by the id of an item or a link. */
 export type Marks = ReadonlyMap<string, string>;
 
-export function Shapes({ drawing, marks }: { drawing: Drawing; marks: Marks }) {
+interface ShapesProps {
+  drawing: Drawing;
+  marks: Marks;
+  /** Elements that are drawn on the plain lines, and below the states of the links. */
+  children?: ComponentChildren;
+}
+
+export function Shapes({ drawing, marks, children }: ShapesProps) {
   return (
     <>
       <defs>
@@ -84,6 +94,7 @@ export function Shapes({ drawing, marks }: { drawing: Drawing; marks: Marks }) {
           <path key={line.id} class={`map-wire ${line.isTunnel ? "tunnel" : ""}`} d={pathData(points)} />
         ))}
       </g>
+      {children}
       <g>
         {drawing.lines.map((placed) => (
           <Link key={placed.line.id} {...placed} mark={marks.get(placed.line.id)} />
@@ -108,13 +119,14 @@ export function Shapes({ drawing, marks }: { drawing: Drawing; marks: Marks }) {
 }
 
 /** Return an SVG path through the points. A diagonal step becomes a curve within the same rectangle. */
-function pathData(points: Point[]): string {
+export function pathData(points: Waypoint[]): string {
   return points
-    .map(({ x, y }, index) => {
+    .map(({ x, y, isSharp }, index) => {
       const from = points[index - 1];
       if (!from) return `M${x} ${y}`;
       const middle = (from.y + y) / 2;
-      return from.x === x || from.y === y ? `L${x} ${y}` : `C${from.x} ${middle} ${x} ${middle} ${x} ${y}`;
+      const isStraight = isSharp || from.isSharp || from.x === x || from.y === y;
+      return isStraight ? `L${x} ${y}` : `C${from.x} ${middle} ${x} ${middle} ${x} ${y}`;
     })
     .join("");
 }
@@ -234,7 +246,13 @@ function Endpoint({ box, mark }: { box: PlacedChip; mark?: string }) {
           {shorten(chip.note)}
         </text>
       )}
-      <StateSymbol item={chip} x={isDot ? width / 2 : 12.5} y={height / 2} />
+      {!isDot &&
+        chip.declared?.map((text, index) => (
+          <text class="map-detail" x={CHIP_INDENT} y={16 + (index + 1) * SMALL_HEIGHT}>
+            {shorten(text)}
+          </text>
+        ))}
+      <StateSymbol item={chip} x={isDot ? width / 2 : 12.5} y={isDot ? height / 2 : 12} />
     </g>
   );
 }

@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { isPhone } from "../state/screen";
-import type { Card } from "./scene";
+import type { Card, Line } from "./scene";
 
 export interface Point {
   x: number;
@@ -17,13 +17,14 @@ export interface Size {
 export type Box = Point & Size;
 
 /** These fonts must match maps.css. */
-const FONTS = { title: "600 14px", detail: "12px" };
+const FONTS = { title: "600 14px", detail: "12px", small: "11px" };
 const MAX_LABEL_LENGTH = 28;
 
 export const CARD_PADDING = 10;
 export const TITLE_INDENT = 32;
 export const TITLE_HEIGHT = 28;
 export const DETAIL_HEIGHT = 16;
+export const SMALL_HEIGHT = 14;
 export const CHIP_INDENT = 24;
 const CHIP_HEIGHT = 24;
 const DOT_SIZE = 10;
@@ -66,8 +67,20 @@ export interface SizedCard extends Size {
   chipBox: (index: number) => Box;
 }
 
-function chipTextWidth({ name, note }: Card["chips"][number]): number {
-  return labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0);
+export type PlacedCard = SizedCard & Point;
+
+/** A point of a line. A diagonal step is a curve, unless one of its points has `isSharp`. */
+export type Waypoint = Point & { isSharp?: boolean };
+
+/** Cards and their lines, in any coordinates. A line that leaves the part starts above all cards. */
+export interface Part {
+  cards: PlacedCard[];
+  routes: Map<Line, Waypoint[]>;
+}
+
+function chipTextWidth({ name, note, declared = [] }: Card["chips"][number]): number {
+  const firstLine = labelWidth(name, "detail") + (note ? NOTE_GAP + labelWidth(note, "detail") : 0);
+  return Math.max(firstLine, ...declared.map((text) => labelWidth(text, "small")));
 }
 
 export function sizeCard(card: Card, hasDots: boolean): SizedCard {
@@ -77,7 +90,8 @@ export function sizeCard(card: Card, hasDots: boolean): SizedCard {
     ...details.map((text) => labelWidth(text, "detail")),
   );
   const gap = hasDots ? 3 : 6;
-  const height = hasDots ? DOT_SIZE : CHIP_HEIGHT;
+  const extraLines = Math.max(0, ...chips.map(({ declared = [] }) => declared.length));
+  const height = hasDots ? DOT_SIZE : CHIP_HEIGHT + extraLines * SMALL_HEIGHT;
   const width = hasDots ? DOT_SIZE : CHIP_INDENT + 8 + Math.max(0, ...chips.map(chipTextWidth));
   // The chips form a block that is wider than high, except for the named chips on a phone.
   const aspectWithNames = isPhone.peek() ? 0.4 : 5;

@@ -80,6 +80,14 @@ const linksByNode = computed(() => {
   return Map.groupBy(ends, (end) => end.near);
 });
 
+/** Return the links of a node, each with the node at its other end. */
+export function linksOf(node: MapNode): { link: Schemas["MapLink"]; far: MapNode }[] {
+  return (linksByNode.value.get(idOf(node)) ?? []).flatMap(({ link, far }) => {
+    const other = nodesById.value.get(far);
+    return other ? [{ link, far: other }] : [];
+  });
+}
+
 export function neighborsOf(node: MapNode): MapNode[] {
   const ids = new Set(linksByNode.value.get(idOf(node))?.map((end) => end.far));
   return [...ids].flatMap((id) => nodesById.value.get(id) ?? []);

@@ -6,6 +6,7 @@ import {
   FileCode,
   History,
   LayoutDashboard,
+  ListFilter,
   Monitor,
   Network,
   Router,
@@ -21,6 +22,7 @@ import type { ViewName } from "../state/manual";
 import { TrafficView } from "../traffic";
 import { AclDetail, AclsView, GroupDetail } from "../views/acls";
 import { EventsView } from "../views/events";
+import { FlowsView } from "../views/flows";
 import { HostDetail, HostsView } from "../views/hosts";
 import { NetworkDetail, NetworksView, PortGroupDetail, QosDetail } from "../views/networks";
 import { DomainDetail, NodeDetail } from "../views/node";
@@ -82,6 +84,7 @@ export const NAVIGATION: Entry[] = [
     icon: Activity,
     views: { traffic: TrafficView, path: TrafficView, drops: TrafficView },
   },
+  { title: "Flows", section: "Monitor", icon: ListFilter, views: { flows: FlowsView } },
   {
     title: "Events",
     section: "Monitor",

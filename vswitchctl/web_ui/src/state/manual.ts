@@ -42,6 +42,7 @@ const PAGES = {
     traffic: WEB_UI,
     "traffic/matrix": "how-to/verify-isolation",
     drops: WEB_UI,
+    flows: WEB_UI,
     path: "how-to/trace-a-packet",
     events: "reference/events",
     edit: "reference/topology",

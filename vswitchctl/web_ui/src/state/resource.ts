@@ -119,7 +119,7 @@ export interface Query<Data> {
 export function useQuery<Data>(
   load: (signal: AbortSignal) => Promise<Data>,
   dependencies: unknown[],
-  interval?: number,
+  interval?: number | ((lastDuration: number) => number),
 ): Query<Data> {
   const [state, setState] = useState({ data: undefined as Data | undefined, error: "", isLoading: true });
   const [attempt, setAttempt] = useState(0);
@@ -128,13 +128,15 @@ export function useQuery<Data>(
     const { signal } = controller;
     async function poll() {
       while (!signal.aborted) {
+        const start = performance.now();
         const result = await load(signal).then(
           (data) => ({ data, error: "" }),
           (error) => ({ data: undefined, error: messageOf(error) }),
         );
         if (!signal.aborted) setState({ ...result, isLoading: false });
         if (!interval) return;
-        do await sleep(interval);
+        const pause = typeof interval === "number" ? interval : interval(performance.now() - start);
+        do await sleep(pause);
         while (document.hidden && !signal.aborted);
       }
     }

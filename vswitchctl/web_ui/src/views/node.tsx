@@ -28,7 +28,9 @@ import { isOperator } from "../state/session";
 import { AuditNotice } from "./acls";
 import { stateColumn } from "./columns";
 import { RecentEvents } from "./events";
+import { FlowsButton } from "./flow_links";
 import { Detail, detailView, TableCard } from "./frames";
+import { LinksCard } from "./links";
 import { MirrorsCard } from "./mirrors";
 import { EndpointsCard, InterfacesCard, NODE_COLUMNS } from "./node_tables";
 import { NAT_COLUMNS } from "./routers";
@@ -143,7 +145,12 @@ export const NodeDetail = detailView(
         health={healthOfNode(node)}
         rates={ratesOf([node])}
         isBridge={node.kind === "bridge"}
-        actions={isEndpoint(node) && <EndpointActions node={node} />}
+        actions={
+          <>
+            {isEndpoint(node) && <EndpointActions node={node} />}
+            <FlowsButton node={node} />
+          </>
+        }
         notices={
           <>
             <AuditNotice members={interfacesOf(node)} />
@@ -179,6 +186,7 @@ export const NodeDetail = detailView(
             />
           </>
         )}
+        <LinksCard node={node} />
         <RecentEvents filter={(event) => nodeIdOf(event) === idOf(node)} />
       </Detail>
     );
