@@ -102,3 +102,16 @@ def test_many_flows_come_in_pages_with_live_counters(api: ServedTls, open_ui: Op
     page.get_by_role("link", name="First page").click()
     expect(first_row).to_contain_text("flow 0.")
     assert {query.limit for query in api.service.queries} == {201}
+
+
+def test_a_tenant_sees_only_its_own_flows(api: ServedTls, open_ui: OpenUi) -> None:
+    owners = ("red-1", "blue-1")
+    flows = [flow(number, entity=f"three-hosts/nodes/{name}") for number, name in enumerate(owners)]
+    api.service.flow_views = {"br-1": tuple(flows)}
+    page = open_ui("flows", tenant="red")
+    words = rows(page, "Flows").locator(".wrapping")
+    expect(words).to_have_text(["flow 0."])
+    show(page, "node/three-hosts/red-1")
+    page.get_by_role("main").get_by_role("link", name="Flows", exact=True).click()
+    expect(page.get_by_label("Ports")).to_have_value("three-hosts/red-1")
+    expect(words).to_have_text(["flow 0."])

@@ -25,7 +25,7 @@ class Place(NamedTuple):
 def places_of(topology: Topology) -> dict[str, Place]:
     """Return the places of the switches.
 
-    The result omits linked switches that would be unreadable in rows, such as those of a ring or a mesh.
+    The result omits linked switches that would be unreadable in rows, as in a ring or a mesh.
     """
     nodes = topology.nodes
     neighbours = {name: set[str]() for name, node in nodes.items() if isinstance(node, Bridge | LinuxBridge)}

@@ -55,7 +55,7 @@ function formatSeconds(seconds: number): string {
 function FlowDialog({ flow, onClose }: { flow: Flow; onClose: () => void }) {
   const [topology] = flow.entity.split("/");
   const packetRate = flow.packets_per_second
-    ? `, ${formatNumber(Math.ceil(flow.packets_per_second))} per second`
+    ? ` (${formatNumber(Math.ceil(flow.packets_per_second))} per second)`
     : "";
   return (
     <Dialog title={`Flow of ${flow.bridge}`} onClose={onClose} wide>

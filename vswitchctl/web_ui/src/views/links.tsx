@@ -4,9 +4,8 @@ import type { Schemas } from "../api/client";
 import type { Column } from "../components";
 import { formatRate } from "../format";
 import { type LinkRates, ratesOfLink } from "../objects/link_rates";
-import { idOf, isEndpoint, linksOf, type MapNode } from "../objects/nodes";
+import { idOf, linksOf, type MapNode } from "../objects/nodes";
 import { href } from "../state/router";
-import { isTenant } from "../state/session";
 import { syncColumn } from "./columns";
 import { TableCard } from "./frames";
 
@@ -40,11 +39,10 @@ const COLUMNS: Column<Row>[] = [
   },
 ];
 
-/** Return the address of the flows of a link's port, if it has one that the user may ask for. */
+/** Return the address of the flows of a link's port, if one of its ends is a bridge. */
 function flowsOfPort(link: Schemas["MapLink"], ends: MapNode[]): string | undefined {
   const bridge = ends.find(({ kind }) => kind === "bridge");
-  if (!bridge || (isTenant.value && !ends.some(isEndpoint))) return undefined;
-  return href(["flows"], { bridge: bridge.name, port: idOf(link) });
+  return bridge && href(["flows"], { bridge: bridge.name, port: idOf(link) });
 }
 
 export function LinksCard({ node }: { node: MapNode }) {
