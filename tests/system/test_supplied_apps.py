@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ import pytest
 import yaml
 
 from tests.support import documents
+from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.ryu_apps import GUIDE, controller, free_port, until_listening
 from tests.support.traffic.pings import pings, until_pinged
@@ -38,6 +40,28 @@ class Derived(simple_switch_13.SimpleSwitch13):
         self.add_flow(self.last, 77, self.last.ofproto_parser.OFPMatch(), [])
 """
 
+QUEUES = """
+from ryu.base.app_manager import RyuApp
+from ryu.lib.ovs.bridge import OVSBridge
+
+class Queues(RyuApp):
+    def start(self):
+        super().start()
+        bridge = OVSBridge(self.CONF, 1, "tcp:127.0.0.1:{port}")
+        bridge.init()
+        bridge.set_qos("{device}", max_rate="1000000", queues=[{{"max-rate": "500000"}}])
+"""
+
+
+def apply_guide(stack: Stack, home: Path) -> None:
+    """Build the two bridges of the guide, which offer all versions of OpenFlow."""
+    topology = yaml.safe_load(documents.blocks("yaml", GUIDE)[0].text.replace("/home/lab", str(home)))
+    for name in ("s1", "s2"):
+        topology["nodes"][name].pop("protocols", None)
+    file = home / "sdn.yaml"
+    file.write_text(yaml.safe_dump(topology, sort_keys=False))
+    stack.apply(file)
+
 
 @contextmanager
 def serving(
@@ -45,17 +69,12 @@ def serving(
 ) -> Iterator[tuple[httpx.Client, subprocess.Popen]]:
     """Run an app beside ofctl_rest, with the two bridges of the guide."""
     port = free_port()
-    file = home / "sdn.yaml"
-    topology = yaml.safe_load(documents.blocks("yaml", GUIDE)[0].text.replace("/home/lab", str(home)))
-    for name in ("s1", "s2"):
-        topology["nodes"][name].pop("protocols", None)
-    file.write_text(yaml.safe_dump(topology, sort_keys=False))
     with (
         controller(home, {"app.py": source}, "ryu.app.ofctl_rest", "--wsapi-port", port, *options) as process,
         httpx.Client(base_url=f"http://localhost:{port}", trust_env=False, timeout=60) as http,
     ):
         until_listening(home)
-        stack.apply(file)
+        apply_guide(stack, home)
         until(lambda: sorted(http.get("/stats/switches").json()) == [1, 2], "the bridges have connected")
         yield http, process
 
@@ -135,3 +154,36 @@ def test_a_flow_in_the_notation_of_another_version_is_refused(
         assert len(http.get("/stats/portdesc/1").json()["1"]) == 3
         http.delete("/stats/flowentry/clear/1").raise_for_status()
         until(lambda: not pings("h1", "10.0.0.2"), "the flows are gone")
+
+
+def test_the_queues_of_an_app_stay_until_the_daemon_takes_the_bridge_over(
+    stack: Stack, tmp_path: Path
+) -> None:
+    port = free_port()
+    environment = {**os.environ, "OVS_RUNDIR": str(stack.rundir)}
+    appctl = ("ovs-appctl", "-t", "ovsdb-server")
+    apply_guide(stack, tmp_path)
+    (device,) = [one["device"] for one in stack.get("/flows/ports?bridge=s1") if one["peer"] == "h1:eth0"]
+
+    def is_shaped() -> bool:
+        return "ceil 500Kbit" in run("tc", "class", "show", "dev", device)
+
+    run(*appctl, "ovsdb-server/add-remote", f"ptcp:{port}:127.0.0.1", env=environment)
+    try:
+        with controller(tmp_path, {"queues.py": QUEUES.format(port=port, device=device)}):
+            until_listening(tmp_path)
+    finally:
+        run(*appctl, "ovsdb-server/remove-remote", f"ptcp:{port}:127.0.0.1", env=environment)
+    until(is_shaped, "the app has created its queue")
+    stack.cli("restart")
+    apply_guide(stack, tmp_path)
+    assert is_shaped()
+    assert stack.vsctl("--bare", "--columns=type", "list", "qos").split().count("linux-htb") == 1
+
+    topology = yaml.safe_load((tmp_path / "sdn.yaml").read_text())
+    topology["nodes"] |= {"s1": {"kind": "bridge"}, "s2": {"kind": "bridge"}}
+    (tmp_path / "sdn.yaml").write_text(yaml.safe_dump(topology))
+    stack.apply(tmp_path / "sdn.yaml")
+    assert not is_shaped()
+    assert "lent" not in stack.vsctl("list", "qos")
+    stack.vsctl("--all", "destroy", "queue")

@@ -372,6 +372,8 @@ def _must_clear_queues(change: Change) -> bool:
     wanted = change.desired
     if observed is not None and NO_QOS in observed.drift:
         return True
+    if observed is not None and observed.number and not (wanted is not None and wanted.number):
+        return True  # The port leaves a user's controller, which may have given it queues.
     may_have_queues = observed is not None and (observed.queues is not None or observed.drift)
     return may_have_queues and (wanted is None or wanted.queues is None)
 

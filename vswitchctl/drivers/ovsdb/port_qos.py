@@ -2,6 +2,9 @@
 
 Each port with queues has its own QoS row of type linux-htb. Each bridge also has one QoS row of type
 linux-noop, which its other Linux network devices share. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
+
+On the bridge of a user's controller, each port instead has a linux-noop row that is lent to that controller.
+Ryu's OVSDB client turns a port's present row into one with queues, which must affect no other port.
 """
 
 from __future__ import annotations
@@ -26,6 +29,9 @@ NO_QOS: Final = "no qos"
 
 MAX_RATE = "max-rate"
 MIN_RATE = "min-rate"
+
+LENT_KEY: Final = "vswitchctl-lent"
+"""This key in external_ids marks a QoS row that a user's controller may change."""
 
 
 def row_owner(row: Any) -> Owner | None:
@@ -92,8 +98,8 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
-    # There is nothing to check if the QoS row belongs to another program or has type linux-noop.
-    elif row_owner(qos) is None or qos.type == NOOP_QOS_TYPE:
+    # There is nothing to check if the QoS row belongs or is lent to another program, or has type linux-noop.
+    elif row_owner(qos) is None or LENT_KEY in qos.external_ids or qos.type == NOOP_QOS_TYPE:
         return
     elif row_owner(qos) != owner:
         yield f"qos:type={qos.type}"
@@ -134,6 +140,8 @@ class QosWriter:
             return
         if spec.type:
             row.qos = []
+        elif spec.number:  # Only the ports of a user's controller have a requested number.
+            row.qos = [self._ensure_lent_row(owner, row.name)]
         elif spec.queues is None:
             row.qos = [self._ensure_qos_row(owner, NOOP_QOS_TYPE)]
         else:
@@ -150,6 +158,14 @@ class QosWriter:
         if marked_row.type != kind:
             marked_row.type = kind
         return marked_row
+
+    def _ensure_lent_row(self, bridge: Owner, port: str) -> Any:
+        """Return a port's lent QoS row as the controller has left it, or create that row."""
+        owner = bridge.part(port)
+        if owner not in self._marked:
+            new_row = self._ensure_qos_row(owner, NOOP_QOS_TYPE)
+            new_row.external_ids = {OWNER_KEY: owner.text, LENT_KEY: "true"}
+        return self._marked[owner]
 
     def _ensure_htb_row(self, owner: Owner, spec: QueuesSpec) -> Any:
         """Create or update a port's linux-htb QoS row and its queues, and return the QoS row.
