@@ -224,6 +224,7 @@ REFUSALS = {
     "option": (HUB, "--wieght delay", "cannot use '--wieght delay'"),
     "value": (HUB, "--default-log-level loud", "cannot use '--default-log-level loud'"),
     "config": (HUB, "--config-file absent.conf", "absent.conf"),
+    "config-folder": (HUB, "--config-file .", "check the file of --config-file"),
     "replaced": (HUB, "--ctl-cert app.crt", "use --certificate"),
     "web-host": (HUB, "--wsapi-host 0.0.0.0", "only on loopback"),
     "ofp-host": (HUB, "--ofp-listen-host 192.0.2.1", "only on a loopback address"),

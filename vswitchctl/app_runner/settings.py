@@ -75,7 +75,7 @@ class Settings:
                 self._call(words)
         except SystemExit:  # argparse has printed its usage, and then the problem.
             return output.getvalue().rpartition("error: ")[2].strip()
-        except oslo_config.cfg.Error as error:
+        except (oslo_config.cfg.Error, OSError, UnicodeError) as error:
             raise UserError(str(error), "check the file of --config-file") from error
         return ""
 

@@ -1,4 +1,4 @@
-"""End the apps in order on Ctrl-C or SIGTERM, so that they lose nothing that they have recorded."""
+"""End the apps in order on Ctrl-C, SIGTERM or SIGHUP, so that they lose nothing that they have recorded."""
 
 from __future__ import annotations
 
@@ -55,6 +55,8 @@ def prepare() -> None:
     hub.spawn(interrupt_main)
     signal.signal(signal.SIGINT, on_signal)
     signal.signal(signal.SIGTERM, on_signal)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` asks the process to outlive its terminal.
+        signal.signal(signal.SIGHUP, on_signal)
     atexit.register(_flush_files)  # It runs after the functions that the apps register.
 
 
