@@ -41,6 +41,22 @@ ALLOWED_PATCHES = {
     },
     # The command line runs a user's Python file as Python would, and restores these afterwards.
     "vswitchctl/topology/formats/python_source.py": {"sys.argv", "sys.modules", "sys.path"},
+    # Only the child process that runs a Mininet script imports these.
+    "vswitchctl/topology/formats/mininet_import/installed.py": {"sys.modules"},
+    "vswitchctl/topology/formats/mininet_import/recorder.py": {"sys.stdout"},
+    "vswitchctl/topology/formats/mininet_import/script.py": {
+        "builtins.input",
+        "sys.argv",
+        "sys.path",
+        "time.sleep",
+    },
+    "vswitchctl/topology/formats/mininet_import/side_effects.py": {
+        "builtins",
+        "io",
+        "os",
+        "shutil",
+        "subprocess",
+    },
 }
 """A patch needs a defect or a measurement as its reason, and its library needs an upper version bound."""
 

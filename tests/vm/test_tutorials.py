@@ -22,7 +22,7 @@ from tests.support.paths import ROOT
 from tests.support.vms.domain import guest_files
 from vswitchctl.runtime.time_scale import scaled
 
-TUTORIALS = ("first-network", "first-vm", "three-hosts", "fat-tree")
+TUTORIALS = ("first-network", "first-vm", "three-hosts", "fat-tree", "from-mininet")
 
 TUTORIAL_TIMEOUT = scaled(280)
 
@@ -39,11 +39,11 @@ VARYING_VALUES = re.compile(
 )
 
 
-def file_name(yaml_block: Block) -> str:
+def file_name(file: Block) -> str:
     """Return the name under which the sentence above the block tells the reader to save it."""
-    above = [line.text for line in prose(yaml_block.document) if line.number < yaml_block.lines[0].number]
+    above = [line.text for line in prose(file.document) if line.number < file.lines[0].number]
     match = re.search(r"Save the following file as `([^`]+)`:$", " ".join(above).strip())
-    assert match, f"{yaml_block.document}:{yaml_block.lines[0].number}: the page does not name this file"
+    assert match, f"{file.document}:{file.lines[0].number}: the page does not name this file"
     return match[1]
 
 
@@ -57,8 +57,9 @@ def build_script(page: str, directory: Path) -> str:
         "set -o pipefail",
         'expect_code() { (($1 == $2)) || { echo "$3: exit code $1, expected $2"; exit 1; }; }',
     ]
-    for block in sorted(blocks("yaml", page) + blocks("sh", page), key=lambda block: block.lines[0].number):
-        if block.language == "yaml":
+    steps = blocks("yaml", page) + blocks("python", page) + blocks("sh", page)
+    for block in sorted(steps, key=lambda block: block.lines[0].number):
+        if block.language != "sh":
             script.append(f"printf %s {shlex.quote(block.text)} >{file_name(block)}")
             continue
         script.append(f"exec >{output_path(directory, block)} 2>&1")

@@ -238,8 +238,8 @@ def import_mininet(
     The command needs Mininet's Python package but no root, and starts no network. It lists everything that
     it could not carry over.
 
-    It runs the script with your permissions, and records shell commands instead of running them. This is no
-    sandbox, so import only scripts that you trust.
+    It runs the script with your permissions, and records shell commands instead of running them. This is not
+    a sandbox, so import only scripts that you trust.
     """
     from vswitchctl.app_runner.launch import default_address
     from vswitchctl.topology.formats.mininet_import.conversion import Control, convert

@@ -21,6 +21,10 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "validate site.yaml --strict": "Fail on warnings too.",
         "validate site.yaml --failures": "List what a single failure would cut.",
     },
+    "import mininet": {
+        "import mininet lab.py --output lab.yaml": "Convert a script.",
+        "import mininet --topo tree,2,3 --managed": "Print a tree of managed bridges.",
+    },
     "export": {"export site": "Print the file with all later changes."},
     "plan": {
         "plan site.yaml": "Show what the file would change.",

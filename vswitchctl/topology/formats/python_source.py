@@ -1,7 +1,7 @@
 """Loads a topology by running a Python file that defines the variable `topology`.
 
-The file can contain arbitrary code, so only the command-line tool runs it, with the permissions of the
-calling user.
+The file can contain arbitrary code, so only the command-line tool and the Python client run it, with the
+permissions of the calling user.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Imports Mininet scripts as topologies. See docs/design/mininet-import.md."""
+"""Converts a Mininet script into a topology, by running it on Mininet's classes without a network."""

@@ -1,0 +1,57 @@
+"""An imported Mininet script carries packets. tests/vm/test_tutorials.py runs one with a controller."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+
+ROUTED = """\
+from mininet.net import Mininet
+
+net = Mininet()
+net.addController("c0")
+h1 = net.addHost("h1", ip="192.168.1.2/24", defaultRoute="via 192.168.1.1")
+h2 = net.addHost("h2", ip="192.168.2.2/24")
+router = net.addHost("r1", ip="192.168.1.1/24")
+s1 = net.addSwitch("s1")
+net.addLink(h1, s1)
+net.addLink(router, s1)
+net.addLink(router, h2)
+net.start()
+router.setIP("192.168.2.1/24", intf="r1-eth1")
+router.cmd("sysctl -w net.ipv4.ip_forward=1")
+h2.cmd("ip route add 192.168.1.0/24 via 192.168.2.1")
+net.stop()
+"""
+
+ISLANDS = """\
+from mininet.topo import Topo
+
+class Islands(Topo):
+    def build(self):
+        for switch, hosts in {"s1": ("h1", "h2"), "s2": ("h3", "h4")}.items():
+            self.addSwitch(switch)
+            for host in hosts:
+                self.addLink(self.addHost(host), switch)
+"""
+
+
+def apply_script(stack: Stack, directory: Path, text: str, *options: str) -> None:
+    script, file = directory / "lab.py", directory / "lab.yaml"
+    script.write_text(text)
+    stack.cli("import", "mininet", str(script), "--output", str(file), *options)
+    stack.apply(file)
+
+
+def test_a_host_that_forwards_routes_between_a_switch_and_a_direct_link(stack: Stack, tmp_path: Path) -> None:
+    apply_script(stack, tmp_path, ROUTED)
+    assert "ttl=63" in run("ip", "netns", "exec", "h1", "ping", "-c1", "-w30", "192.168.2.2")
+
+
+def test_unconnected_switches_in_one_subnet_stay_apart(stack: Stack, tmp_path: Path) -> None:
+    apply_script(stack, tmp_path, ISLANDS, "--managed")
+    results = stack.json("ping", "--all", code=1)["results"]
+    reached = {(result["source"][:2], result["to"][:2]) for result in results if result["status"] == "ok"}
+    assert reached == {("h1", "h2"), ("h2", "h1"), ("h3", "h4"), ("h4", "h3")}
