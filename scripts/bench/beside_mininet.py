@@ -35,8 +35,8 @@ from usage import cpu_seconds
 from vswitchctl.daemon import launch
 from vswitchctl.settings import Settings
 
-COMMAND = Path(sys.executable).with_name("vswitchctl")
-MININET = ["/usr/bin/python3", Path(__file__).with_name("mininet_tree.py")]
+COMMAND = str(Path(sys.executable).with_name("vswitchctl"))
+MININET = ["/usr/bin/python3", str(Path(__file__).with_name("mininet_tree.py"))]
 CONTROLLER_PORT = 6653
 MEGABITS = 10
 IDLE_APP = """
@@ -176,7 +176,7 @@ class Bench:
 def running_controller(directory: Path) -> Iterator[None]:
     app = directory / "idle.py"
     app.write_text(IDLE_APP)
-    command = [COMMAND, "app", "run", app, "--listen", f"tcp:127.0.0.1:{CONTROLLER_PORT}"]
+    command = [COMMAND, "app", "run", str(app), "--listen", f"tcp:127.0.0.1:{CONTROLLER_PORT}"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             while not subprocess.check_output(["ss", "-Hltn", f"sport = {CONTROLLER_PORT}"]):
