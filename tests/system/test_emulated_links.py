@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import time
 
 import pytest
@@ -20,6 +21,9 @@ from tests.support.scenarios.emulation import (
 )
 from tests.support.scenarios.fabrics import NAME, apply, devices, fabric, link, link_faults
 from tests.support.waiting import until
+from vswitchctl.drivers.netlink.message import mac_bytes
+from vswitchctl.drivers.netns import run_in_namespace
+from vswitchctl.model.document.derived_macs import health_check_mac
 from vswitchctl.runtime.time_scale import scaled
 
 FAR = "10.1.0.2"
@@ -66,6 +70,7 @@ def test_the_daemon_repairs_both_ends_and_leaves_other_links_alone(stack, tmp_pa
         "qdisc change dev {} parent 7600:1 handle 7601: tbf rate 1gbit burst 1m limit 5",
         "qdisc del dev {} parent 7601:1",
         "filter del dev {} parent 7600:",
+        "class change dev {} classid 7600:1 htb rate 50kbit",
     )
     for edit in edits:
         for device, namespace in ((port, ()), ("eth0", ("-n", "at-a"))):
@@ -75,6 +80,7 @@ def test_the_daemon_repairs_both_ends_and_leaves_other_links_alone(stack, tmp_pa
                 return (
                     sorted(qdisc["kind"] for qdisc in qdiscs(device, *namespace)),
                     filters,
+                    "50Kbit" in run("tc", *namespace, "class", "show", "dev", device),
                     rate_of(device, *namespace),
                 )
 
@@ -98,6 +104,57 @@ def test_a_full_queue_neither_fails_its_link_nor_hinders_another(stack, tmp_path
         time.sleep(scaled(2))  # BFD needs 0.6 seconds to give up.
     assert bfd_flaps(stack) == flaps
     assert link_faults(stack) == {}
+
+
+def test_only_probes_bypass_the_emulation(stack, tmp_path):
+    """The gateway that checks a target has the address of `at-a`, which belongs to another tenant."""
+    document = fabric([emulated("a", "b", rate="2mbit")], "ab")
+    document["tenants"] = {"red": {}, "blue": {}}
+    document["networks"]["web"]["tenant"] = "red"
+    for name in ("at-a", "at-b"):
+        document["nodes"][name]["tenant"] = "red"
+    document["networks"]["blue"] = {"tenant": "blue", "subnets": ["10.1.0.0/24"], "gateway": ["10.1.0.1"]}
+    document["networks"]["wan"] = {"tenant": "blue", "subnets": ["192.0.2.0/24"], "gateway": ["192.0.2.2"]}
+    for name, network, address in (("isp", "wan", "192.0.2.1/24"), ("target", "blue", "10.1.0.9/24")):
+        interfaces = {"eth0": {"network": network, "ip": [address]}}
+        document["nodes"][name] = {
+            "kind": "namespace",
+            "tenant": "blue",
+            "bridge": "a",
+            "interfaces": interfaces,
+        }
+    forward = {"port": 80, "to": "target:eth0", "check": "tcp"}
+    router = {
+        "tenant": "blue",
+        "networks": ["blue"],
+        "outside": "wan",
+        "nat": "192.0.2.9",
+        "forwards": [forward],
+    }
+    document["routers"] = {"edge": {**router, "routes": [{"to": "0.0.0.0/0", "via": "192.0.2.1"}]}}
+    emulate_endpoint(document, "at-a", rate="9mbit")
+    apply(stack, document, tmp_path)
+
+    def spared_frames():
+        (root,) = json.loads(run("tc", "-n", "at-a", "-j", "qdisc", "show", "dev", "eth0", "root"))
+        return root["options"]["direct_packets_stat"]
+
+    with connected("at-a", "at-b", FAR) as (client, server):
+        before = spared_frames()
+        for _ in range(50):
+            client.sendall(b"short")
+            assert server.recv(5) == b"short"
+        assert spared_frames() - before < 10
+    with run_in_namespace("at-a", lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as raw:
+        arp = bytes.fromhex("020000000001 020000000002 0806")
+        # The reply to an HTTP check can fill a frame.
+        to_prober = mac_bytes(health_check_mac(NAME, "blue"))[:5] + b"\3"
+        reply = to_prober + bytes.fromhex("020000000002 0800 4500 0000 0000 0000 4006")
+        for header, length, is_spared in ((arp, 128, True), (arp, 129, False), (reply, 1400, True)):
+            before = spared_frames()
+            for _ in range(50):
+                raw.sendto(header.ljust(length, b"\0"), ("eth0", 0))
+            assert (spared_frames() - before >= 50) == is_spared
 
 
 def test_trace_covers_all_equal_paths_and_linux_bridges(stack, tmp_path):

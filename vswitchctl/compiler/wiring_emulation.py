@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from vswitchctl.model.document.derived_macs import health_check_mac
 from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import VethSpec
-from vswitchctl.model.state.shaping import ALL_LOST, Shaping
+from vswitchctl.model.state.shaping import ALL_LOST, CheckingGateway, Shaping
 from vswitchctl.model.topology import Bridge, Link, Topology
 
 
@@ -35,11 +36,13 @@ def shaping_of(emulation: Emulation) -> Shaping:
     )
 
 
-def _checking_gateways(topology: Topology) -> Iterator[str]:
+def _checking_gateways(topology: Topology) -> Iterator[CheckingGateway]:
     """Yield the IPv4 gateways of the inside networks of the routers that have health checks."""
     for router in topology.routers.values():
         if not any(forward.check for forward in router.forwards):
             continue
         for network in set(router.networks) - {router.outside}:
-            addresses = map(strip_prefix_length, topology.networks[network].gateway or ())
-            yield from (address for address in addresses if ":" not in address)
+            probe_mac = health_check_mac(topology.name, network)
+            for address in map(strip_prefix_length, topology.networks[network].gateway or ()):
+                if ":" not in address:
+                    yield CheckingGateway(address, topology.gateway_mac(network), probe_mac)

@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.equal_paths import END, Lookup, lookup_of
 from vswitchctl.diagnostics.tracing.walk import Exit, Walk
+from vswitchctl.model.document.qos import rate_bits
 from vswitchctl.model.topology import Link, LinuxBridge, Topology
 from vswitchctl.model.views.trace import Prediction, TraceView
 from vswitchctl.topology.queries.emulated_links import emulated_links
@@ -41,7 +42,11 @@ def predict_way(
             onward[start] = reduce(_either, (_in_series(leg, predict_from(end)) for leg, end in legs[start]))
         return onward[start]
 
-    return _unless_ideal(predict_from(_START)) if legs else None
+    if not legs or predict_from(_START) == _IDEAL:
+        return None
+    sending = _of_endpoint(source.topology, source.end, inbound=False)
+    receiving = _of_endpoint(source.topology, to, inbound=True)
+    return reduce(_in_series, (sending, predict_from(_START), receiving))
 
 
 def predict_on_linux_bridges(source: Sender, to: Sender) -> Prediction | None:
@@ -104,6 +109,16 @@ def _across_linux_bridges(topology: Topology, first: str, last: str) -> list[Lin
     if not nx.has_path(graph, first, last):
         return []
     return [graph.edges[hop]["link"] for hop in nx.utils.pairwise(nx.shortest_path(graph, first, last))]
+
+
+def _of_endpoint(topology: Topology, end: str, *, inbound: bool) -> Prediction:
+    """Return the limit that the `max_rate` of an endpoint sets in one direction."""
+    interface = topology.interface(end)
+    profile = topology.qos.get(interface.qos or "") if interface is not None else None
+    limit = profile.max_rate.way(inbound) if profile is not None and profile.max_rate else None
+    if limit is None:
+        return _IDEAL
+    return Prediction(min_rate=rate_bits(limit), max_rate=rate_bits(limit))
 
 
 def _of_links(links: Sequence[Link]) -> Prediction:

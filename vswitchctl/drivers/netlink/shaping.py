@@ -21,12 +21,12 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 from typing import Final
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE, rtnl
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.ingress_filter import TCA_KIND, TCA_OPTIONS
-from vswitchctl.drivers.netlink.message import LO_INDEX, QDISC, attribute, request
+from vswitchctl.drivers.netlink.message import HEADER, LO_INDEX, QDISC, attribute, request
 from vswitchctl.drivers.netlink.parse import Link, attributes
 from vswitchctl.drivers.netlink.spared_probes import gateways_of_program, spared_probes_program
 from vswitchctl.drivers.netns import run_in_thread
@@ -220,9 +220,21 @@ def read_shapings(channel: Channel, links: Collection[Link]) -> dict[int, Shapin
             trees[index][handle, parent, fields[TCA_KIND].rstrip(b"\0")] = fields.get(TCA_OPTIONS, b"")
     return {
         index: _decode(tree, ingress_filter.read_programs(channel, index, _HTB))
+        if _is_class_unlimited(channel, index)
+        else DAMAGED
         for index, tree in trees.items()
         if (_HTB, rtnl.TC_H_ROOT, b"htb") in tree
     }
+
+
+def _is_class_unlimited(channel: Channel, index: int) -> bool:
+    header = HEADER.pack(HEADER.size + QDISC.size, rtnl.RTM_GETTCLASS, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    for body in channel.dump_by(header + QDISC.pack(0, index, 0, 0, 0)):
+        _, _, handle, _, _ = QDISC.unpack_from(body)
+        if handle == _HTB | _FIRST_CLASS:
+            options = attributes(attributes(body, QDISC.size).get(TCA_OPTIONS, b""), 0)
+            return _number(options, _TCA_HTB_RATE64) == _number(options, _TCA_HTB_CEIL64) == _UNLIMITED
+    return False
 
 
 def _decode(tree: _Tree, programs: list[bytes]) -> Shaping:

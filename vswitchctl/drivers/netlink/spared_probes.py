@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address
-from itertools import pairwise
 from socket import IPPROTO_TCP
 from typing import Final
 
@@ -28,24 +27,28 @@ from vswitchctl.drivers.netlink.own_addresses import (
     NEIGHBOUR_SOLICITATION,
 )
 from vswitchctl.model.state.link_failover import BFD_MAC
+from vswitchctl.model.state.shaping import CheckingGateway
 
 _VLAN: Final = 0x8100
 _VLAN_HEADER: Final = 4
 
-# These offsets count from the start of an untagged frame. Neither a probe nor its reply has IP options.
+# These offsets count from the start of an untagged frame.
+_DESTINATION_MAC: Final = 0
+_SOURCE_MAC: Final = 6
 _IPV4_PROTOCOL: Final = 23
-_IPV4_SOURCE: Final = 26
-_SOURCE_PORT: Final = 34
-_DESTINATION_PORT: Final = 36
 
-_PROBE_PORT_BIT: Final = 0x8000
-"""Health checks use the source ports from 32768 upwards (openflow_apps/health_checks.py)."""
+_LONGEST_PROBE: Final = 128
+"""The bound for BFD, ARP and neighbour discovery. Health checks have none, as HTTP replies fill frames."""
+
+_WHOLE_MAC: Final = 0xFFFF
+_WITHOUT_BRIDGE_NUMBER: Final = 0xFF00
+"""Masks for the last two bytes of a MAC address. Each probing bridge puts its number into the last byte."""
 
 _MATCH: Final = Instruction(bpf.RETURN, 0xFFFFFFFF)
 _NO_MATCH: Final = Instruction(bpf.RETURN, 0)
 
 
-def spared_probes_program(gateways: Sequence[str]) -> bytes:
+def spared_probes_program(gateways: Sequence[CheckingGateway]) -> bytes:
     """Return the BPF program that matches the probes. `gateways` are the sources of health checks."""
     bfd_mac = mac_bytes(BFD_MAC)
     return bpf.assemble(
@@ -71,37 +74,65 @@ def spared_probes_program(gateways: Sequence[str]) -> bytes:
             Instruction(bpf.IF_EQUAL, ICMPV6, otherwise="no match"),
             Instruction(bpf.LOAD_BYTE_AFTER_X, ICMPV6_TYPE),
             Instruction(bpf.IF_EQUAL, NEIGHBOUR_SOLICITATION, then="match"),
-            Instruction(bpf.IF_EQUAL, NEIGHBOUR_ADVERTISEMENT, then="match"),
+            Instruction(bpf.IF_EQUAL, NEIGHBOUR_ADVERTISEMENT, otherwise="no match"),
+            "match",
+            Instruction(bpf.LOAD_LENGTH),
+            Instruction(bpf.IF_GREATER, _LONGEST_PROBE, then="no match"),
+            _MATCH,
             "no match",
             _NO_MATCH,
-            "match",
-            _MATCH,
             "tcp",
-            *_match_health_checks(gateways, _IPV4_SOURCE, _SOURCE_PORT),
-            *_match_health_checks(gateways, IPV4_DESTINATION, _DESTINATION_PORT),
+            *(line for gateway in gateways for line in _match_health_checks(gateway)),
             _NO_MATCH,
         ]
     )
 
 
-def _match_health_checks(gateways: Sequence[str], address_offset: int, port_offset: int) -> Iterator[Line]:
-    """Match a segment that has a gateway's address and a port of a probe on one of its two sides."""
-    for gateway in gateways:
-        following = f"after {gateway} at {address_offset}"
-        yield Instruction(bpf.LOAD_WORD_AFTER_X, address_offset)
-        yield Instruction(bpf.IF_EQUAL, int(IPv4Address(gateway)), otherwise=following)
-        yield Instruction(bpf.LOAD_HALF_AFTER_X, port_offset)
-        yield Instruction(bpf.IF_ANY_BIT, _PROBE_PORT_BIT, otherwise=following)
-        yield _MATCH
-        yield following
+def _match_health_checks(gateway: CheckingGateway) -> Iterator[Line]:
+    """Match the checks of a gateway and their replies by MAC addresses, which no other network has.
+
+    A target sends its reply to the gateway, and the target's bridge readdresses it to the probing bridge.
+    """
+    relayed_reply = f"relayed reply to {gateway}"
+    reply = f"reply to {gateway}"
+    following = f"after {gateway}"
+    yield from _match_mac(_SOURCE_MAC, gateway.probe_mac, _WITHOUT_BRIDGE_NUMBER, otherwise=relayed_reply)
+    yield relayed_reply
+    yield from _match_mac(_DESTINATION_MAC, gateway.probe_mac, _WITHOUT_BRIDGE_NUMBER, otherwise=reply)
+    yield reply
+    yield Instruction(bpf.LOAD_WORD_AFTER_X, IPV4_DESTINATION)
+    yield Instruction(bpf.IF_EQUAL, int(IPv4Address(gateway.address)), otherwise=following)
+    yield from _match_mac(_DESTINATION_MAC, gateway.mac, _WHOLE_MAC, otherwise=following)
+    yield following
 
 
-def gateways_of_program(program: bytes) -> tuple[str, ...] | None:
+def _match_mac(offset: int, mac: str, mask: int, otherwise: str) -> Iterator[Line]:
+    octets = mac_bytes(mac)
+    yield Instruction(bpf.LOAD_WORD, offset)
+    yield Instruction(bpf.IF_EQUAL, int.from_bytes(octets[:4]), otherwise=otherwise)
+    yield Instruction(bpf.LOAD_HALF, offset + 4)
+    yield Instruction(bpf.AND, mask)
+    yield Instruction(bpf.IF_EQUAL, int.from_bytes(octets[4:]), otherwise=otherwise)
+    yield _MATCH
+
+
+def gateways_of_program(program: bytes) -> tuple[CheckingGateway, ...] | None:
     """Return the argument from which `spared_probes_program` has built a program, or None if it has not."""
-    instructions = bpf.disassemble(program)
+    compared = _compared_values(program)[len(_compared_values(spared_probes_program(()))) :]
     gateways = []
-    for loaded, (_, operand) in pairwise(instructions):
-        if loaded == (bpf.LOAD_WORD_AFTER_X, _IPV4_SOURCE):
-            gateways.append(str(IPv4Address(operand)))
+    # `_match_health_checks` compares the halves of the probes' MAC address twice, and then the gateway.
+    while len(compared) >= 7:
+        probe_high, probe_low, _, _, address, high, low, *compared = compared
+        gateways.append(
+            CheckingGateway(str(IPv4Address(address)), _mac(high, low), _mac(probe_high, probe_low))
+        )
     is_ours = len(set(gateways)) == len(gateways) and spared_probes_program(gateways) == program
     return tuple(gateways) if is_ours else None
+
+
+def _compared_values(program: bytes) -> list[int]:
+    return [operand for opcode, operand in bpf.disassemble(program) if opcode == bpf.IF_EQUAL]
+
+
+def _mac(high: int, low: int) -> str:
+    return (high << 16 | low & _WHOLE_MAC).to_bytes(6).hex(":")

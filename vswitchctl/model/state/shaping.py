@@ -12,6 +12,18 @@ ALL_LOST: Final = 10**9
 NO_NETEM: Final = "this host's kernel has no netem (CONFIG_NET_SCH_NETEM), which delay, jitter and loss need"
 
 
+class CheckingGateway(NamedTuple):
+    """A gateway in whose name the targets of port forwards are checked.
+
+    `address` is its IPv4 address, which other tenants may use too. `mac` is its own MAC address, and
+    `probe_mac` is the first source MAC address of the checks.
+    """
+
+    address: str
+    mac: str
+    probe_mac: str
+
+
 class Shaping(NamedTuple):
     """What a device does to the frames that it sends.
 
@@ -19,7 +31,7 @@ class Shaping(NamedTuple):
     - `delay` and `jitter` are in microseconds, and `loss` is in parts per billion.
     - `queue` is the number of frames that can wait.
     - `spares_probes` is true if the frames with which vswitchctl detects failures are sent at once.
-    - `checking_gateways` has the IPv4 addresses from which the targets of port forwards are checked.
+    - `checking_gateways` has the gateways from which the targets of port forwards are checked.
     """
 
     rate: int | None
@@ -28,7 +40,7 @@ class Shaping(NamedTuple):
     loss: int
     queue: int
     spares_probes: bool = False
-    checking_gateways: tuple[str, ...] = ()
+    checking_gateways: tuple[CheckingGateway, ...] = ()
 
     @property
     def needs_netem(self) -> bool:
@@ -46,7 +58,8 @@ class Shaping(NamedTuple):
             parts.append(f"loss {100 * self.loss / ALL_LOST:g}%")
         parts.append(f"queue {self.queue}")
         if self.checking_gateways:
-            parts.append(f"except health checks from {' and '.join(self.checking_gateways)}")
+            addresses = " and ".join(gateway.address for gateway in self.checking_gateways)
+            parts.append(f"except health checks from {addresses}")
         return f"({', '.join(parts)})"
 
 

@@ -20,7 +20,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.features.links.plan import refuse_without_netem
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
-from vswitchctl.model.state.shaping import Shaping
+from vswitchctl.model.state.shaping import CheckingGateway, Shaping
 from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology import dump_graphml, from_networkx, load_text
 
@@ -187,8 +187,34 @@ def test_the_bounds_cover_combinations_that_were_not_traced():
     assert (predicted.min_loss, predicted.max_loss) == (0, 0.19)
 
 
+@pytest.mark.parametrize(
+    ("values", "source", "to", "rate"),
+    [
+        ({"rate": "5mbit"}, "at-a:eth0", "at-b:eth0", 3_000_000),
+        ({"rate": "5mbit"}, "at-b:eth0", "at-a:eth0", 4_000_000),
+        ({"rate": "2mbit"}, "at-a:eth0", "at-b:eth0", 2_000_000),
+        ({"delay": "1ms"}, "at-a:eth0", "", 3_000_000),
+        (None, "at-a:eth0", "at-b:eth0", None),
+    ],
+)
+def test_the_predicted_rate_includes_the_limits_of_the_endpoints(values, source, to, rate):
+    document = fabric([emulated("a", "b", **values) if values else {"ends": ["a", "b"]}], "ab")
+    document["qos"] = {"slow": {"max_rate": {"out": "3mbit", "in": "4mbit"}}}
+    document["nodes"]["at-a"]["interfaces"]["eth0"]["qos"] = "slow"
+    topology = loaded(document).require()
+    (link,) = (link for link in topology.links if set(link.ends) == {"a", "b"})
+    names = SimpleNamespace(port_owners={("a", 1): "link"}, links={"link": link}, port_peers={})
+    walk = Walk(steps=[SimpleNamespace(bridge="a", match="")], before=[-1])
+    sender = SimpleNamespace(topology=topology, bridge="a", port=9, end=source)
+    predicted = predict_way(names, sender, to, [(walk, Exit("a", 1, 0, 0, ""))])
+    assert (predicted and (predicted.min_rate, predicted.max_rate)) == (rate and (rate, rate))
+
+
 def test_only_our_own_filter_is_recognised():
-    gateways = ("10.1.0.1", "10.2.0.1")
+    gateways = (
+        CheckingGateway("10.1.0.1", "02:00:00:00:01:01", "02:00:00:00:02:00"),
+        CheckingGateway("10.1.0.1", "02:00:00:00:03:01", "02:00:00:00:04:00"),
+    )
     program = spared_probes_program(gateways)
     assert gateways_of_program(program) == gateways
     assert gateways_of_program(program[8:]) is None
