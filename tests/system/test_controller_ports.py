@@ -15,6 +15,8 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.ryu_apps import controller
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
+from vswitchctl.diagnostics.capture.target import Target
+from vswitchctl.model.state.resources import Owner
 
 stack = fresh_stack
 
@@ -148,3 +150,53 @@ def test_a_port_keeps_its_number_and_its_flows(stack: Stack, tmp_path: Path) -> 
         assert "gets port 7 (k8:eth0), to which the controller's flows for an earlier port" in said
         until(lambda: ports() == {"k2": 3, "k3": 2, "k4": 4, "k8": 7, "k9": 65279}, "the stated numbers hold")
         until_pinged("k9", "10.0.0.8", "the ports with stated numbers carry packets")
+
+
+def test_a_stated_number_names_the_port(stack: Stack, tmp_path: Path) -> None:
+    def apply(*links: str, code: int = 0) -> str:
+        content = document(tmp_path, *links)
+        content["nodes"]["k1"]["routes"] = [{"to": "10.9.0.0/24", "via": "10.0.0.2"}]
+        file = tmp_path / "y.yaml"
+        file.write_text(yaml.safe_dump(content))
+        done = stack.call("apply", str(file), "--yes")
+        assert done.returncode == code, done.stdout + done.stderr
+        return " ".join((done.stdout + done.stderr).split())
+
+    def assert_works(**named: int) -> None:
+        """Check the ports of y1 that have Mininet's names, and that k1 reaches k2."""
+        names = [name for name in stack.vsctl("list-ports", "y1").split() if name.startswith("y1-eth")]
+        numbers = {name: int(stack.vsctl("get", "Interface", name, "ofport")) for name in names}
+        assert numbers == {f"y1-eth{number}": number for number in named.values()}
+        peers = {port["number"]: port["peer"] for port in stack.get("/flows/ports?bridge=y1")}
+        assert {peers[number].removesuffix(":eth0"): number for number in named.values()} == named
+        for bridge in ("y1", "y2"):
+            stack.ofctl("add-flow", bridge, "actions=flood")
+        until_pinged("k1", "10.0.0.2", "the links carry packets")
+        assert "10.9.0.0/24" in run("ip", "-n", "k1", "route")
+
+    apply("k1 y1", "y2 y1", "k2 y2")
+    assert "recreates the links of bridge 'y1' to k1:eth0" in apply("k1 y1 1", "y2 y1 2", "k2 y2")
+    assert_works(k1=1, y2=2)
+    target = Target("y/k1:eth0", "", (), veths=("y1-eth1",), owner=Owner("y", "links/k1:eth0--y1"))
+    assert target.find_device_names(None) == ("y1-eth1",)
+    apply("k1 y1 2", "y2 y1 1", "k2 y2")
+    assert_works(k1=2, y2=1)
+    assert target.find_device_names(None) == (), "a running capture would see the packets of another link"
+    captured = stack.call("capture", "k1", "--seconds", "0.1")
+    assert "y1-eth2" in captured.stdout + captured.stderr
+    apply("k1 y1 1", "k2 y1 2", "k3 y2")
+    assert_works(k1=1, k2=2)
+
+    stack.cli("link", "down", "k1:eth0", "y1")
+    until(lambda: "k1:eth0--y1 is held down" in stack.call("status").stdout, "the status shows the hold")
+    stack.cli("link", "up", "k1:eth0", "y1")
+
+    run("ip", "link", "add", "y1-eth5", "type", "veth", "peer", "name", "foreign")
+    try:
+        before = run("ip", "-o", "link", "show", "y1-eth5")
+        assert "a device named 'y1-eth5' already exists" in apply("k1 y1 5", "k2 y1 2", "k3 y2", code=1)
+        assert run("ip", "-o", "link", "show", "y1-eth5") == before
+    finally:
+        run("ip", "link", "delete", "y1-eth5")
+    apply("k1 y1", "k2 y1 2", "k3 y2")
+    assert_works(k2=2)

@@ -105,7 +105,8 @@ def _ownership_problems(
     """Yield the reasons why the topology cannot use the named device or namespace on this host."""
     node = topology.nodes.get(Section.NODES.name_of(entity))
     tap = netlink.owned.taps.get(name) if kind == "dev" else None
-    if tap is not None and tap.owner.topology != topology.name:
+    is_link = Section.LINKS.has(entity)
+    if tap is not None and (is_link or tap.owner.topology != topology.name):
         yield f"{entity}: device '{name}' belongs to {tap.owner.text}"
     elif isinstance(node, LinuxBridge) and node.external:
         if name in netlink.devices and name not in netlink.foreign_bridges:
@@ -113,7 +114,7 @@ def _ownership_problems(
                 f"{entity}: the node is marked as external, but device '{name}' is not a Linux bridge that "
                 "other software manages"
             )
-    elif node is None or isinstance(node, Uplink):  # Uplinks and tunnels use existing NICs.
+    elif (node is None and not is_link) or isinstance(node, Uplink):  # Uplinks and tunnels use existing NICs.
         if name in ovs.names and ovs.names[name] is None:  # The port exists, but has no owner.
             bridge = ovs.foreign_ports.get(name, "").partition(" ")[0]
             problem = (

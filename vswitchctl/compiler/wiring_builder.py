@@ -11,7 +11,6 @@ from vswitchctl.compiler.used_uplinks import KernelUplink
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.entity_id import EntityId
-from vswitchctl.model.identifiers import with_link_number
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.resources import (
     Facts,
@@ -182,6 +181,6 @@ class WiringBuilder:
                 return max(self.mtus[node.network], device.mtu if device else 0)
         return self.trunk_mtu
 
-    def device_name(self, end: str, other: str, number: int = 1) -> str:
-        """Return the name of the veth device or patch port that connects a node to its neighbour."""
-        return device_name(self.topology.name, with_link_number(other, number), end)
+    def device_name(self, end: str, other: str) -> str:
+        """Return the name of the tunnel port or VLAN patch port that connects a node to its neighbour."""
+        return device_name(self.topology.name, other, end)

@@ -12,7 +12,7 @@ from vswitchctl.compiler.wiring_builder import TapLink, WiringBuilder, datapath_
 from vswitchctl.compiler.wiring_emulation import with_emulation
 from vswitchctl.compiler.wiring_uplinks import add_uplink
 from vswitchctl.model.document.derived_macs import derived_mac
-from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.links import port_name
 from vswitchctl.model.document.nodes import has_own_namespace, is_managed_bridge
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end, with_link_number
@@ -122,7 +122,7 @@ def _endpoint_link(
     if interface is None:
         return None
     owner = Owner(topology, Section.LINKS.id(link_name(link)))
-    device = device_name(topology, end, bridge)
+    device = port_name(topology, link, bridge, end)
     inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
     return _NamespaceLink(
         veth_name=owner.text,
@@ -222,32 +222,32 @@ def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, mis
 
 
 def _add_patch(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    port_names = {end: builder.device_name(end, peer, link.number) for end, peer in link.ways}
+    port_names = {end: port_name(builder.topology.name, link, end, peer) for end, peer in link.ways}
     for end, peer in link.ways:
         spec = OvsPortSpec(owner, type="patch", peer=port_names[peer])
         builder.add_port(end, with_link_number(peer, link.number), port_names[end], spec)
 
 
 def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    ends = [_veth_end(builder, end, peer, link.number) for end, peer in link.ways]
+    ends = [_veth_end(builder, link, end, peer) for end, peer in link.ways]
     first, second = sorted(ends, key=lambda end: (end.namespace, end.name))
     builder.netlink.veths[owner.text] = with_emulation(VethSpec(owner, first, second), builder.topology, link)
     for end, peer in link.ways:
         if isinstance(builder.topology.nodes.get(end), Bridge):
-            name = builder.device_name(end, peer, link.number)
+            name = port_name(builder.topology.name, link, end, peer)
             builder.add_port(end, with_link_number(peer, link.number), name, OvsPortSpec(owner))
 
 
-def _veth_end(builder: WiringBuilder, end: str, peer: str, number: int) -> VethEnd:
+def _veth_end(builder: WiringBuilder, link: Link, end: str, peer: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
-        return _bridge_end(builder, end, peer, number)
+        return _bridge_end(builder, link, end, peer)
     veth_end = _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)
     is_host_port = type(builder.topology.nodes[split_end(end).node]) is HostPort
     return replace(veth_end, namespace=ROOT) if is_host_port else veth_end
 
 
-def _bridge_end(builder: WiringBuilder, bridge: str, peer: str, number: int) -> VethEnd:
+def _bridge_end(builder: WiringBuilder, link: Link, bridge: str, peer: str) -> VethEnd:
     """Return the settings of the veth device that is a port of an Open vSwitch or Linux bridge."""
     node = builder.topology.nodes[bridge]
     master = (node.device or bridge) if isinstance(node, LinuxBridge) else None
@@ -255,7 +255,7 @@ def _bridge_end(builder: WiringBuilder, bridge: str, peer: str, number: int) -> 
     leads_to_ovs = master is not None and isinstance(builder.topology.nodes.get(peer), Bridge)
     return VethEnd(
         namespace=ROOT,
-        name=builder.device_name(bridge, peer, number),
+        name=port_name(builder.topology.name, link, bridge, peer),
         mtu=builder.link_mtu(bridge, peer),
         master=master,
         tx_checksum=builder.tx_checksum or not leads_to_ovs,

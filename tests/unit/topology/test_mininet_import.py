@@ -445,6 +445,12 @@ def test_a_link_that_differs_by_direction_gets_the_values_of_its_first_end() -> 
     assert "the link parameter 'use_tbf' (h1--s1)" in notes
 
 
+def test_a_port_name_that_cannot_be_kept_is_noted() -> None:
+    recording = recorded()
+    recording.links[1] = (recording.links[1][0], Port("s1", "uplink", 2, None, {}))
+    assert "a port name other than SWITCH-ethN of up to 15 characters (uplink)" in converted(recording)[1]
+
+
 def test_only_managed_bridges_keep_a_parallel_link() -> None:
     def two_links(switch: Switch) -> Recording:
         links = [

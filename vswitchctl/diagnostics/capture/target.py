@@ -7,13 +7,16 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES, vm_facts
 from vswitchctl.diagnostics.tracing.named_interfaces import named_interfaces
+from vswitchctl.drivers.netlink.link_state import has_owner
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.links import link_name, port_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Vm, links_of, may_move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
@@ -35,6 +38,8 @@ class Target:
     """The tag of a VM's VLAN interface, which shares the TAP device of its NIC."""
     veths: tuple[str, ...] = ()
     """The names that the veth device of a namespace can have on this host, one for each bridge."""
+    owner: Owner | None = None
+    """The link, if it states `ofports`. A name such as 's1-eth3' can pass to another link at any time."""
 
     def restrict_filter(self, expression: str) -> str:
         """Return a filter that selects only this interface's packets on the device."""
@@ -44,6 +49,8 @@ class Target:
 
     def find_device_names(self, loop: LoopHandle) -> tuple[str, ...]:
         """Return the possible devices on this host. Raise UserError if the NIC has no TAP device."""
+        if self.owner is not None:
+            return tuple(name for name in self.veths if has_owner(name, self.owner))
         if self.nic is None or loop.domains is None:
             return self.veths  # A VM has no veth devices, so its result is empty without libvirt.
         observed = loop.domains.read()
@@ -94,15 +101,16 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
         nic = VifKey(node.domain, nic_of(interface))
         return Target(name, host, destinations, nic=nic, vlan=tag_of(interface))
     bridges = {key for key, other in topology.nodes.items() if type(other) in (Bridge, LinuxBridge)}
-    peers = (peer for local_end, peer, _link in links_of(topology, node_name) if local_end == end)
-    if bridges.isdisjoint(peers):
+    links = [link for own, peer, link in links_of(topology, node_name) if own == end and peer in bridges]
+    if not links:
         raise UserError(
             f"cannot capture '{name}', because the interface is not linked to a bridge",
             f"on host '{host}', run: ip netns exec {node_name} tcpdump -n -i {interface}",
         )
     local_bridges = bridges & nodes_at(stored, local_host)
-    veths = (device_name(topology.name, end, bridge) for bridge in local_bridges)
-    return Target(name, host, destinations, veths=tuple(veths))
+    veths = (port_name(topology.name, links[0], bridge, end) for bridge in local_bridges)
+    owner = Owner(topology.name, Section.LINKS.id(link_name(links[0]))) if links[0].ofports else None
+    return Target(name, host, destinations, veths=tuple(veths), owner=owner)
 
 
 def _find_interface(intent: Intent, text: str) -> _FoundInterface:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks, held_links, without_holds
-from vswitchctl.topology.queries.bridge_links import link_ports
+from vswitchctl.topology.queries.bridge_links import find_link_ports
 
 
 def failover_events(before: DesiredState, after: DesiredState) -> Iterator[NewEvent]:
@@ -22,7 +22,7 @@ def failover_events(before: DesiredState, after: DesiredState) -> Iterator[NewEv
         old_states = _states(former.failed)
         new_states = _states(trees.failed)
         for link in sorted(old_states.keys() | new_states.keys()):
-            ports = [port for port in link_ports(topology, *link) if port in after.ovs.ports]
+            ports = find_link_ports(after, topology, *link)
             if not ports or old_states.get(link) == new_states.get(link):
                 continue
             name = "--".join(link)

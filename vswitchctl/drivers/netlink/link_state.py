@@ -24,6 +24,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
     to_os_error,
 )
 from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import Owner
 
 LOG = logging.getLogger(__name__)
 
@@ -36,6 +37,14 @@ def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
     # Speed matters, because the health checks read link states for each uplink and topology.
     with closing(Channel(0)) as channel:
         return {name: _read_state(channel, name) for name in names}
+
+
+def has_owner(name: str, owner: Owner) -> bool:
+    """Check whether a device exists and carries the mark of an owner, without a cache and without a lock."""
+    try:
+        return Path("/sys/class/net", name, "ifalias").read_bytes().strip() == owner.alias.encode()
+    except OSError:
+        return False
 
 
 def set_mtus(mtus: Mapping[str, int]) -> dict[str, str]:

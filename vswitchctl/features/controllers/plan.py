@@ -7,13 +7,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.changes.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
+from vswitchctl.model.document.links import numbered_port_name
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.graph.components import components
-from vswitchctl.topology.queries.controller_ports import allocate_port_numbers, linked_peers
+from vswitchctl.topology.queries.controller_ports import allocate_port_numbers, linked_peers, veth_ports
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.similar_names import list_some
 
@@ -111,6 +112,7 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
         yield from _list_handovers(change.before.topology, change.after.topology)
         yield from _list_removed_ports(change.before, change.after.topology)
         yield from _list_renumbered_ports(change.before, change.after.topology)
+        yield from list_recreated_links(change.before.topology, change.after.topology)
         yield from list_reconnections(change.before.topology, change.after.topology)
 
 
@@ -144,6 +146,24 @@ def _list_renumbered_ports(before: Stored, topology: Topology) -> Iterator[Inter
                 message=f"moves {list_some(moves)} on bridge '{bridge}', so the controller's flows for these "
                 "ports are wrong until it replaces them",
             )
+
+
+def list_recreated_links(old: Topology, new: Topology) -> Iterator[InterruptionView]:
+    """Yield an interruption for each bridge on which a change of `ofports` renames veth devices."""
+    old_names = {(bridge, peer): numbered_port_name(link, bridge) for bridge, peer, link in veth_ports(old)}
+    renamed: dict[str, list[str]] = {}
+    for bridge, peer, link in veth_ports(new):
+        name = numbered_port_name(link, bridge)
+        if old_names.get((bridge, peer), name) != name:
+            renamed.setdefault(bridge, []).append(peer)
+    for bridge, peers in renamed.items():
+        yield InterruptionView(
+            kind=InterruptionKind.RECREATED,
+            entity=Section.NODES.id(bridge),
+            endpoints=tuple(peer for peer in peers if peer not in new.nodes),
+            message=f"recreates the links of bridge '{bridge}' to {list_some(peers)} with new device names, "
+            "which pauses the traffic across them",
+        )
 
 
 def list_reconnections(old: Topology, new: Topology) -> Iterator[InterruptionView]:

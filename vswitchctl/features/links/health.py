@@ -22,7 +22,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.failed_tunnels import held_links
 from vswitchctl.topology.graph.paths import Hop
 from vswitchctl.topology.graph.splits import networks_split_at
-from vswitchctl.topology.queries.bridge_links import device_links, link_ports
+from vswitchctl.topology.queries.bridge_links import device_links, find_link_ports
 from vswitchctl.topology.queries.emulated_links import links_with_total_loss
 from vswitchctl.topology.similar_names import list_some
 
@@ -34,7 +34,7 @@ def observe_links(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]
     for name, stored in sorted(snapshot.intent.items()):
         dead_links = {(a, b) for topology, a, b in dead if topology == name}
         for link in sorted(dead_links | held_links(stored.failed)):
-            ports = [port for port in link_ports(name, *link) if port in desired.ovs.ports]
+            ports = find_link_ports(desired, name, *link)
             if ports:
                 entity = desired.ovs.ports[ports[0]].owner.entity
                 yield _judge(snapshot.host, stored, link, entity, ports)

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.topologies.rule_places import allocate_rule_numbers
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
+from vswitchctl.model.document.links import link_name, numbered_port_name
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.meter import NUMBERS
@@ -38,6 +39,7 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
 )
+from vswitchctl.topology.queries.controller_ports import veth_ports
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 from vswitchctl.topology.queries.through_host import find_exits
 
@@ -299,6 +301,9 @@ def claims(
             # Reserve a remote bridge's name on the host that controls it, to prevent name clashes there.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", Section.NODES.id(bridge))
             yield ResourceClaim(place, f"openflow:{session}", Section.NODES.id(bridge))
+    for bridge, _, link in veth_ports(topology):
+        if device := numbered_port_name(link, bridge):
+            yield ResourceClaim(places.get(bridge, HOME), f"dev:{device}", Section.LINKS.id(link_name(link)))
     yield from _exit_claims(topology)
     if zones:
         yield from _zone_claims(topology, zones)

@@ -155,6 +155,8 @@ def _conflict_remedy(resource: str, entity: EntityId) -> str:
         if ip_network(name).num_addresses == 1:
             return f"give {entity} another address"
         return f"use other addresses behind {entity} (its key 'transit' sets the subnet to the host)"
+    if Section.LINKS.has(entity):
+        return f"give {entity} another number in 'ofports', or rename its bridge"
     remedies = {
         "openflow": f"give {entity} another 'openflow' address",
         "libvirt": f"give {entity} another libvirt network name with 'libvirt: NAME'",

@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal
 from pydantic import Field
 
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.document.value_types import (
@@ -72,6 +73,7 @@ class Link(Entity):
         examples=[{"s1": 3, "s2": 1}],
         description=(
             "The OpenFlow port numbers of the link, by the name of the bridge, which must have a controller. "
+            "A veth device is then named as in Mininet, such as 's1-eth3', if that fits into 15 characters. "
             "Default: an existing port keeps its number, and a new one gets the next."
         ),
     )
@@ -106,6 +108,21 @@ class Link(Entity):
 def link_name(link: Link) -> str:
     """Return the name of a link, such as 'br-a--br-b' or 'br-a--br-b#2', whatever the order of its ends."""
     return with_link_number("--".join(sorted(link.ends)), link.number)
+
+
+def numbered_port_name(link: Link, bridge: str) -> str:
+    """Return a port's name in Mininet, such as 's1-eth3', or '' if no number is stated or it is too long."""
+    if bridge not in link.ofports:
+        return ""
+    name = f"{bridge}-eth{link.ofports[bridge]}"
+    return name if len(name) <= IFNAME_MAX else ""
+
+
+def port_name(topology: str, link: Link, bridge: str, peer: str) -> str:
+    """Return the name of the veth device or patch port with which a link leads from a bridge to its peer."""
+    return numbered_port_name(link, bridge) or device_name(
+        topology, with_link_number(peer, link.number), bridge
+    )
 
 
 def link_key(a: str, b: str, number: int = 1) -> tuple[str, str]:

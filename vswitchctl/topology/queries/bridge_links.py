@@ -8,8 +8,9 @@ from vswitchctl.model.document.links import link_key
 from vswitchctl.model.document.nodes import has_controller, has_own_namespace, is_managed_bridge
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end, split_link_number, with_link_number
-from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.state.resources import ROOT, DesiredState, Owner, PortKey
 from vswitchctl.model.topology import Bridge, Overlay, Topology
 from vswitchctl.topology.graph.paths import Hop, wires
 from vswitchctl.topology.queries.infrastructure import infrastructure
@@ -66,8 +67,18 @@ def _neighbours(topology: Topology, node: str) -> list[str]:
 
 
 def link_ports(topology: str, a: str, end: str) -> tuple[PortKey, PortKey]:
-    """Return the two ports of the link whose `link_key` is (a, end), whatever its kind."""
+    """Return the two ports of the link whose `link_key` is (a, end), unless it states `ofports`."""
     b, number = split_link_number(end)
     near = PortKey(a, device_name(topology, end, a))
     far = PortKey(b, device_name(topology, with_link_number(a, number), b))
     return near, far
+
+
+def find_link_ports(desired: DesiredState, topology: str, a: str, end: str) -> list[PortKey]:
+    """Return the ports that the link whose `link_key` is (a, end) has on this host, whatever its kind."""
+    ports = list(link_ports(topology, a, end))
+    pair = desired.netlink.veths.get(Owner(topology, Section.LINKS.id(f"{a}--{end}")).text)
+    if pair is not None:
+        devices = [device.name for device in (pair.a, pair.b) if device.namespace == ROOT]
+        ports = [PortKey(port.bridge, device) for port in ports for device in devices]
+    return [port for port in ports if port in desired.ovs.ports]

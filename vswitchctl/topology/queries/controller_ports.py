@@ -6,13 +6,14 @@ the peer at the other end of the link, even while the link is removed. Only the 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
 from vswitchctl.errors import Conflict
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import PortNumbers
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Link, Topology, Vm
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
 LAST_NUMBER: Final = 0x7FFF
@@ -32,6 +33,17 @@ def linked_peers(topology: Topology) -> dict[str, list[str]]:
             if bridge in peers:
                 peers[bridge].append(peer)
     return peers
+
+
+def veth_ports(topology: Topology) -> Iterator[tuple[str, str, Link]]:
+    """Yield (bridge, peer, link) for each veth device on a bridge with a controller."""
+    bridges = controlled_bridges(topology)
+    if not bridges:
+        return
+    for link in topology.links:
+        for bridge, peer in link.ways:
+            if bridge in bridges and type(topology.nodes[split_end(peer).node]) is not Vm:
+                yield bridge, peer, link
 
 
 def allocate_port_numbers(topology: Topology, kept: PortNumbers) -> PortNumbers:

@@ -14,16 +14,20 @@ import pytest
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.errors import Conflict
-from vswitchctl.features.controllers.plan import list_reconnections, warn_of_change
+from vswitchctl.features.controllers.plan import list_reconnections, list_recreated_links, warn_of_change
 from vswitchctl.intent.topologies.changed_rows import rebuild_rows
+from vswitchctl.intent.topologies.device_claims import Claims, check_claims
 from vswitchctl.intent.topologies.port_number_keys import read_port_numbers
 from vswitchctl.intent.topologies.row_decoding import numbers_only, to_stored
+from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.document.links import port_name
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Link, Topology
 from vswitchctl.topology import from_networkx, load, load_text
 from vswitchctl.topology.formats.networkx_io import dump_graphml, dump_yaml, plain
 from vswitchctl.topology.queries import controller_ports
+from vswitchctl.topology.queries.bridge_links import find_link_ports
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers
 
 
@@ -126,6 +130,41 @@ def test_ports_request_their_stored_numbers_or_else_the_next_ones() -> None:
     ports = compile_topology(stored, Facts(), ()).ovs.ports
     requested = {port.owner.entity: port.number for key, port in ports.items() if key.bridge == "a"}
     assert requested == {"links/a--b": 8, "links/a--c": 4}
+
+
+def test_a_stated_number_names_the_device() -> None:
+    desired = compile_topology(Stored(linked("ab7"), 1, {"lan": 1}), Facts(), ())
+    ports = find_link_ports(desired, "sdn", "a", "b")
+    assert ports == [("a", "a-eth7"), ("b", device_name("sdn", "a", "b"))]
+    assert set(ports) == desired.ovs.ports.keys()
+
+
+def test_a_name_that_is_too_long_stays_hashed() -> None:
+    link = Link(ends=("aggregate1", "aggregate2"), ofports={"aggregate1": 9, "aggregate2": 10})
+    names = [port_name("sdn", link, *way) for way in link.ways]
+    assert names == ["aggregate1-eth9", device_name("sdn", "aggregate1", "aggregate2")]
+
+
+def test_a_numbered_name_is_claimed() -> None:
+    others = Claims({("hv1", "dev:a-eth7"): {"topology": "x", "device": "dev:a-eth7", "entity": "nodes/n"}})
+    check_claims(linked("ab8"), "hv1", others)
+    with pytest.raises(Conflict, match="topology 'x' already uses") as caught:
+        check_claims(linked("ab7"), "hv1", others)
+    assert "another number in 'ofports'" in caught.value.remedy
+    document = plain(linked("ab7"))
+    document["nodes"]["a-eth7"] = {"kind": "bridge"}
+    with pytest.raises(Conflict, match="'a-eth7' twice"):
+        check_claims(Topology.model_validate(document), "hv1", Claims())
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "peers"),
+    [("ab ac", "ab1 ac", "b"), ("ab1", "ab", "b"), ("ab1 ac2", "ab2 ac1", "b, c"), ("ab1", "ab1 ac2", "")],
+)
+def test_a_plan_names_the_links_whose_devices_are_renamed(old: str, new: str, peers: str) -> None:
+    views = list_recreated_links(linked(*old.split()), linked(*new.split()))
+    named = [view.message.partition(" to ")[2].partition(" with ")[0] for view in views]
+    assert "".join(named).replace(" and ", ", ") == peers
 
 
 def test_the_rows_keep_the_numbers_in_their_order() -> None:

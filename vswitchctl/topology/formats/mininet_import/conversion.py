@@ -12,6 +12,7 @@ from typing import Any, Final
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import controller_address
 from vswitchctl.model.document.device_names import IFNAME_MAX
+from vswitchctl.model.document.links import Link, numbered_port_name
 from vswitchctl.topology.formats.graph_import import Imported
 from vswitchctl.topology.formats.mininet_import.commands import Settings, interpret_commands
 from vswitchctl.topology.formats.mininet_import.pruning import load_without_refused_values
@@ -87,13 +88,13 @@ class _Converter:
     def _bridge(self, name: str, switch: Switch) -> dict[str, Any]:
         if self._control.managed:
             self._recording.omit(
-                "controllers, datapath IDs, port numbers and OpenFlow versions, with --managed"
+                "controllers, datapath IDs, port names and numbers, and OpenFlow versions, with --managed"
             )
             return {"kind": "bridge"}
         if switch.forwarding == "learning" and not self._control.controller:
             self._change(
                 "learning switches became managed bridges, which choose their own datapath IDs and port "
-                "numbers. To keep those for an app, use --controller",
+                "names and numbers. To keep those for an app, use --controller",
                 name,
             )
             return {"kind": "bridge"}
@@ -153,15 +154,19 @@ class _Converter:
             ends[1] = bridge
         self._link_counts[frozenset(ends)] += 1
         numbers = {self._names[port.node]: port.number for port in (a, b)}
+        ofports = {node: number for node, number in numbers.items() if "controller" in self._nodes[node]}
         link = {
             "ends": ends,
             "number": self._link_counts[frozenset(ends)],
-            "ofports": {
-                node: number for node, number in numbers.items() if "controller" in self._nodes[node]
-            },
+            "ofports": ofports,
             "emulate": emulation(self._recording, a, b),
         }
         self._links.append({key: value for key, value in link.items() if value})
+        numbered = Link.model_construct(ends=(ends[0], ends[1]), ofports=ofports)
+        for port in (a, b):
+            node = self._names[port.node]
+            if node in ofports and numbered_port_name(numbered, node) != port.name:
+                self._recording.omit("a port name other than SWITCH-ethN of up to 15 characters", port.name)
 
     def _networks(self) -> dict[str, dict[str, list[str]]]:
         """Put each connected group of bridges and interfaces into a network, and return the networks."""
