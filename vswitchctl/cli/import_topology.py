@@ -218,7 +218,8 @@ def import_mininet(
             "--controller",
             metavar="ADDRESS",
             help=(
-                "Give all bridges this controller, or with 'app' the socket of 'vswitchctl app run'. "
+                "Give all bridges this controller: an address, 'remote' with its ip and port as for mn, or "
+                "'app' for the socket of 'vswitchctl app run'. "
                 "Default: the script's remote controller, and 'app' for a Topo."
             ),
         ),
@@ -266,13 +267,16 @@ def import_mininet(
 
 def _chosen_controller(text: str | None, app_socket: str) -> str:
     from vswitchctl.model.document.controllers import controller_address
+    from vswitchctl.topology.formats.mininet_import.remote_controllers import remote_address
 
     if text is None:
         return ""
     try:
+        if text.partition(",")[0] == "remote":
+            return controller_address(remote_address(text))
         return controller_address(app_socket if text == "app" else text)
     except ValueError as error:
-        raise UserError("--controller takes 'app' or an address", str(error)) from error
+        raise UserError("--controller takes 'app', 'remote' or an address", str(error)) from error
 
 
 def _name_controllers(topology: Topology, app_socket: str) -> None:

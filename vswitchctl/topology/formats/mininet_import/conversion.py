@@ -7,7 +7,7 @@ from collections import Counter
 from dataclasses import dataclass
 from ipaddress import ip_interface
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import controller_address
@@ -17,12 +17,11 @@ from vswitchctl.topology.formats.graph_import import Imported
 from vswitchctl.topology.formats.mininet_import.commands import Settings, interpret_commands
 from vswitchctl.topology.formats.mininet_import.pruning import load_without_refused_values
 from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Switch
+from vswitchctl.topology.formats.mininet_import.remote_controllers import complete_address
 from vswitchctl.topology.formats.mininet_import.shaping import emulation
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.similar_names import list_some
-
-_OPENFLOW_PORT: Final = "6653"
 
 
 @dataclass(frozen=True)
@@ -109,9 +108,7 @@ class _Converter:
             self._change("switches without a controller now wait for an app. Otherwise, use --managed", name)
         if not switch.controller:
             return self._control.app_socket
-        address = re.sub(r"^tcp:(localhost|0\.0\.0\.0)\b", "tcp:127.0.0.1", switch.controller)
-        if re.fullmatch(r"(tcp|ssl):[^:]+", address):
-            address += f":{_OPENFLOW_PORT}"
+        address = complete_address(switch.controller)
         try:
             return controller_address(address)
         except ValueError as error:
