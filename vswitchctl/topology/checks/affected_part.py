@@ -217,7 +217,8 @@ def _has_only_ordinary_keys(entity: BaseModel) -> bool:
 
 @cache
 def _other_defaults(model: type[BaseModel]) -> dict[str, Any]:
-    return {name: key.default for name, key in model.model_fields.items() if name not in ORDINARY_KEYS}
+    others = {name: key for name, key in model.model_fields.items() if name not in ORDINARY_KEYS}
+    return {name: key.get_default(call_default_factory=True) for name, key in others.items()}
 
 
 def _list_references(topology: Topology) -> Iterator[str]:
