@@ -40,6 +40,20 @@ OTHERS = """
   host: {kind: host-port, tenant: red, bridge: br, interfaces: {host0: {network: r, ip: 10.0.0.9/24}}}
 """
 
+BEHIND_NAT = """
+name: t
+networks:
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+  wan: {subnets: 198.51.100.0/24, gateway: 198.51.100.2}
+routers:
+  edge: {networks: [web], outside: wan, nat: 198.51.100.10, routes: [{to: default, via: 198.51.100.1}]}
+nodes:
+  br: {kind: bridge}
+  w1: {kind: namespace, bridge: br, interfaces: {eth0: {network: web, ip: auto}}}
+  w2: {kind: namespace, bridge: br, interfaces: {eth0: {network: web, ip: auto}}}
+  isp: {kind: namespace, bridge: br, interfaces: {eth0: {network: wan, ip: 198.51.100.1/24}}}
+"""
+
 SLOW_APP = """
 from ryu.base import app_manager
 from ryu.controller import handler, ofp_event
@@ -87,6 +101,12 @@ def test_one_pair_and_all_pairs_get_their_replies(stack: Stack, tmp_path: Path) 
     apply(stack, tmp_path, lan(3))
     assert "3 pings, 0 lost" in stack.cli("ping", "h1", "h2", "--timeout", "60")
     assert "6 pairs: 6 replied" in stack.cli("ping", "--all", "--timeout", "60")
+
+
+def test_the_pings_of_several_senders_do_not_collide_in_nat(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, BEHIND_NAT)
+    results = stack.json("ping", "--all", code=1)["results"]
+    assert [result["status"] for result in results if result["to"].startswith("isp")] == ["ok", "ok"]
 
 
 def test_the_matrix_shows_each_tenant_and_the_denied_pairs(stack: Stack, tmp_path: Path) -> None:

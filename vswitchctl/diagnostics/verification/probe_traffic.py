@@ -214,7 +214,7 @@ class Exchange:
         self._requests = list(questions)
         self._numbers = {request: number for number, request in enumerate(self._requests)}
         self._nonce = secrets.token_bytes(8)
-        self._echo_identifier = secrets.randbelow(1 << 16)
+        self._first_identifier = secrets.randbelow(1 << 16)
         self._source_ports = source_ports(topology)
         self._ping_receivers: dict[int, set[str]] = {}
         self._absent_targets = [
@@ -351,7 +351,9 @@ class Exchange:
         number = self._numbers[request]
         version = request.traffic.version
         data = _HEADER.pack(_MAGIC, self._nonce, number)
-        packet = echo_request(version, self._echo_identifier, sequence, data)
+        # Userspace NAT cannot translate an identifier, so it drops a ping that shares one with another.
+        identifier = (self._first_identifier + number) % (1 << 16)
+        packet = echo_request(version, identifier, sequence, data)
         sock = self._ping_sockets[request.source, version]
         now = time.time()  # The kernel uses this clock for the time of arrival.
         try:

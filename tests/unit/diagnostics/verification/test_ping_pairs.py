@@ -89,6 +89,6 @@ def test_the_names_must_select_two_nodes_of_one_topology() -> None:
 
 def test_the_timeout_allows_for_two_delayed_round_trips() -> None:
     plain = default_timeout(site().topology)
-    # Both ends of a path may have the slowest link to an endpoint.
-    assert default_timeout(site(delay="2s").topology) == plain + 4 * (2 + 2)
+    # Two round trips pass the only delayed link four times.
+    assert default_timeout(site(delay="2s").topology) == plain + 4 * 2
     assert default_timeout(site(delay="60s").topology) == MAX_TIMEOUT
