@@ -19,6 +19,7 @@ class Package(NamedTuple):
 NFTABLES: Final = Package("nftables", "nftables", "nftables")
 DNSMASQ: Final = Package("dnsmasq", "dnsmasq-base", "dnsmasq")
 GRAPHVIZ: Final = Package("Graphviz", "graphviz", "graphviz")
+MININET: Final = Package("Mininet", "mininet", "mininet")
 NPM: Final = Package("npm", "npm", "npm")
 OPEN_VSWITCH: Final = Package("Open vSwitch", "openvswitch-switch", "openvswitch")
 TC: Final = Package("tc", "iproute2", "iproute-tc")

@@ -63,7 +63,9 @@ def test_each_example_parses(line: str) -> None:
 def test_the_tables_match_the_commands() -> None:
     commands = {name: ROOT.get_command(None, name) for name in FILES}
     assert {name for name, command in commands.items() if hasattr(command, "commands")} == set(GROUPS)
-    assert set(SECTIONS["Everyday commands"]) <= set(EXAMPLES) <= {"", *FILES}
+    assert set(SECTIONS["Everyday commands"]) <= set(EXAMPLES)
+    for words, lines in EXAMPLES.items():
+        assert not words or all(f"{line} ".startswith(f"{words} ") for line in lines)
     for name, argument in LISTING_COMMANDS.items():
         arguments = [param.name for param in commands[name].params if param.param_type_name == "argument"]
         assert arguments == ([argument] if argument else [])

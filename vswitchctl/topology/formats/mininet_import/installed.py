@@ -9,6 +9,7 @@ import sys
 from types import ModuleType
 from typing import Any, Final
 
+from vswitchctl.distribution import MININET, install_remedy
 from vswitchctl.errors import UserError
 
 _DEBIAN_PACKAGES: Final = "/usr/lib/python3/dist-packages"
@@ -21,7 +22,7 @@ def find_mininet() -> None:
     if importlib.util.find_spec("mininet") is None:
         raise UserError(
             "the import needs Mininet's Python package, which is not installed",
-            "install it with 'sudo apt install mininet' or 'pip install --pre mininet'",
+            f"{install_remedy(MININET)}, or with 'pip install --pre mininet'",
         )
     if importlib.util.find_spec("distutils") is None:
         # Mininet 2.3.0 imports this class, which Python 3.12 has removed, to check Open vSwitch's version.

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from vswitchctl.topology.formats.mininet_import.installed import mininet
+from vswitchctl.topology.formats.mininet_import.processes import NO_PID, FinishedProcess, command_text
 from vswitchctl.topology.formats.mininet_import.recording import Command, Recording
-from vswitchctl.topology.formats.mininet_import.side_effects import NO_PID, FinishedProcess, command_text
 
 MAX_COMMANDS: Final = 200_000
 

@@ -5,65 +5,20 @@ from __future__ import annotations
 import builtins
 import io
 import os
-import shlex
 import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, ClassVar, Final, Self
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from vswitchctl.topology.formats.mininet_import.recorder import Recorder
-    from vswitchctl.topology.formats.mininet_import.recording import Recording
-
-NO_PID: Final = 2**22 + 1
-"""No process has this ID (see pid_max in proc(5))."""
+from vswitchctl.topology.formats.mininet_import.processes import FinishedProcess, command_text
+from vswitchctl.topology.formats.mininet_import.recorder import Recorder
+from vswitchctl.topology.formats.mininet_import.recording import Recording
 
 _PROCESS_EVENTS: Final = frozenset({"os.exec", "os.fork", "os.forkpty", "os.posix_spawn"})
 """The other ways to start a process, from Python's table of audit events."""
-
-
-class FinishedProcess:
-    """Stands in for a `subprocess.Popen` that has succeeded without any output."""
-
-    pid = NO_PID
-    returncode = 0
-    __class_getitem__: ClassVar[Any] = classmethod(lambda cls, _: cls)
-
-    def __init__(self, args: object, **options: object) -> None:
-        self.args = args
-        is_text = any(map(options.get, ("text", "universal_newlines", "encoding", "errors")))
-        self._output = "" if is_text else b""
-        self.stdin = Path(os.devnull).open("w" if is_text else "wb")  # noqa: SIM115
-        self.stdout = _ended_pipe("r" if is_text else "rb")
-        self.stderr = _ended_pipe("r" if is_text else "rb")
-
-    def communicate(self, *_: object, **__: object) -> tuple[object, object]:
-        return self._output, self._output
-
-    def wait(self, *_: object, **__: object) -> int:
-        return 0
-
-    poll = kill = terminate = send_signal = wait
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        pass
-
-
-def _ended_pipe(mode: str) -> IO[Any]:
-    """Return an output that reports POLLHUP, for which Mininet's `errRun` and `pmonitor` wait."""
-    reader, writer = os.pipe()
-    os.close(writer)
-    return os.fdopen(reader, mode)
-
-
-def command_text(command: object) -> str:
-    return shlex.join(map(str, command)) if isinstance(command, list | tuple) else str(command)
 
 
 def record_programs(recorder: Recorder) -> None:
