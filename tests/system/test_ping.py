@@ -81,6 +81,33 @@ class Slow(app_manager.RyuApp):
 """
 """The app drops the first IPv4 packets, and lets the others pass a second later."""
 
+BUSY_HUB = """
+import time
+from ryu.base import app_manager
+from ryu.controller import handler, ofp_event
+
+class Hub(app_manager.RyuApp):
+    OFP_VERSIONS = [4]
+
+    @handler.set_ev_cls(ofp_event.EventOFPSwitchFeatures, handler.CONFIG_DISPATCHER)
+    def connected(self, event):
+        bridge = event.msg.datapath
+        parser = bridge.ofproto_parser
+        actions = parser.OFPInstructionActions(4, [parser.OFPActionOutput(bridge.ofproto.OFPP_CONTROLLER)])
+        bridge.send_msg(parser.OFPFlowMod(bridge, instructions=[actions]))
+
+    @handler.set_ev_cls(ofp_event.EventOFPPacketIn, handler.MAIN_DISPATCHER)
+    def flood(self, event):
+        time.sleep(0.006)
+        packet = event.msg
+        bridge = packet.datapath
+        parser = bridge.ofproto_parser
+        actions = [parser.OFPActionOutput(bridge.ofproto.OFPP_FLOOD)]
+        port = packet.match["in_port"]
+        bridge.send_msg(parser.OFPPacketOut(bridge, packet.buffer_id, port, actions, packet.data))
+"""
+"""The app forwards each packet itself, and manages only about 150 in a second."""
+
 
 def apply(stack: Stack, directory: Path, text: str) -> None:
     (directory / "t.yaml").write_text(text)
@@ -156,6 +183,13 @@ def test_the_wait_for_an_app_is_no_loss_and_no_round_trip_time(stack: Stack, tmp
     with controller(tmp_path, {"slow.py": SLOW_APP}):
         result = result_of(stack, "h1", "h2", "--timeout", "60")
     assert result["first_reply_ms"] > 1000 > max(result["round_trips_ms"])
+
+
+def test_many_pairs_do_not_overload_a_slow_app(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, lan(11, network="lan", controller=f"unix:{tmp_path}/.vswitchctl/app.sock"))
+    with controller(tmp_path, {"busy.py": BUSY_HUB}):
+        result_of(stack, "h1", "h2", "--timeout", "60")
+        assert "110 pairs: 110 replied" in stack.cli("ping", "--all")
 
 
 def test_many_pairs_leave_only_the_static_neighbours(stack: Stack, tmp_path: Path) -> None:

@@ -6,10 +6,11 @@ import errno
 import logging
 import socket
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from functools import partial
+from operator import contains
 from typing import Final
 
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair
@@ -28,7 +29,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.ping import INTERVAL, MAX_TIMEOUT, PingResult
+from vswitchctl.model.views.ping import INTERVAL, MAX_PAIRS, MAX_TIMEOUT, MIN_GAP, PingResult
 from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.emulated_links import longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
@@ -103,17 +104,27 @@ def _find_unrouted(topology: Topology, probes: Sequence[ProbeRequest]) -> set[Pr
 
 
 def _await_first_replies(exchange: Exchange, probes: Sequence[ProbeRequest], timeout: float) -> None:
-    """Repeat the pings, because a controller may delay or drop packets while it installs their flows."""
-    deadline = time.monotonic() + timeout
+    """Repeat the pings, because a controller may delay or drop packets while it installs their flows.
 
-    def is_complete() -> bool:
-        return all(probe in exchange.replies.answered for probe in probes)
-
-    while not is_complete() and time.monotonic() < deadline:
-        for probe in probes:
-            if probe not in exchange.replies.answered:
-                exchange.ping(probe, sequence=0)
-            exchange.receive(INTERVAL / len(probes), until=is_complete)
+    Each ping waits briefly for its reply before the next pair has its turn, and each new reply restarts the
+    timeout. Otherwise, the pings themselves would overload an app, and healthy pairs would look unreachable.
+    """
+    answered = exchange.replies.answered
+    limit = time.monotonic() + MAX_PAIRS * MIN_GAP + MAX_TIMEOUT
+    deadline = limit
+    unsent = set(probes)
+    turns = deque(probes)
+    while turns and time.monotonic() < min(deadline, limit):
+        probe = turns.popleft()
+        if probe in answered:
+            continue
+        turns.append(probe)
+        known_replies = len(answered)
+        exchange.ping(probe, sequence=0)
+        exchange.receive(max(INTERVAL / len(turns), MIN_GAP), until=partial(contains, answered, probe))
+        if probe in unsent or len(answered) > known_replies:
+            deadline = time.monotonic() + timeout
+        unsent.discard(probe)
 
 
 def _send_counted_pings(

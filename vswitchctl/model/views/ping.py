@@ -14,7 +14,10 @@ MAX_TIMEOUT: Final = 60.0
 INTERVAL: Final = 0.2
 """The seconds between two pings of a pair."""
 
-MAX_DURATION: Final = 2 * MAX_TIMEOUT + MAX_COUNT * INTERVAL
+MIN_GAP: Final = 0.025
+"""The seconds for which a first ping that has no reply yet holds back the next pair."""
+
+MAX_DURATION: Final = MAX_PAIRS * MIN_GAP + 2 * MAX_TIMEOUT + MAX_COUNT * INTERVAL
 """A request waits for the first replies, sends the counted pings, and waits for their replies."""
 
 
