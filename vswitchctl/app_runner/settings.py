@@ -29,7 +29,7 @@ cfg.CONF.register_cli_opts([cfg.BoolOpt("enable-debugger", default=False)])  # `
 
 
 class Settings:
-    """Parses the options anew whenever an app registers one.
+    """Parses the options again whenever an app registers one.
 
     oslo.config wants all options to be registered before it parses any. However, an app registers its options
     while it is imported, and may read them or the configuration file on its next line.

@@ -72,7 +72,7 @@ def run(
     """Run Ryu apps as the controller of the bridges that have the key 'controller'.
 
     The apps run on os-ken until you stop the command, and need neither root nor the daemon. You can also give
-    the options that they register, and those of ryu-manager for logging, such as --log-file.
+    the options that they register, and ryu-manager's options for logging, such as --log-file.
     """
     from vswitchctl.app_runner.launch import Options, become_manager, split_arguments
 

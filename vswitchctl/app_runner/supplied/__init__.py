@@ -1,1 +1,1 @@
-"""The modules of `ryu.app` that os-ken lacks and that many apps need, written anew for Ryu's interface."""
+"""The modules of `ryu.app` that os-ken lacks and that many apps need, written for Ryu's interface."""

@@ -1,6 +1,6 @@
 """`ryu.app.ofctl_rest`, which reads and writes the flows, groups and meters of the controller's bridges.
 
-The routes are those of doc/source/app/ofctl_rest.rst in Ryu 4.34, and os-ken's `ofctl` modules convert the
+The routes follow doc/source/app/ofctl_rest.rst in Ryu 4.34, and os-ken's `ofctl` modules convert the
 JSON. The daemon's routes under /stats use the same modules, but on its own sessions.
 """
 

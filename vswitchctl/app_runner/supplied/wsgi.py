@@ -1,6 +1,6 @@
 """`ryu.app.wsgi`, with which an app defines REST routes. `web_server.py` serves them.
 
-The interface is that of the chapter "REST Linkage" of the Ryu book, and of Ryu's sample apps.
+The interface follows the chapter "REST Linkage" of the Ryu book, and Ryu's sample apps.
 """
 
 from __future__ import annotations

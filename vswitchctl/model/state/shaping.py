@@ -25,7 +25,7 @@ class CheckingGateway(NamedTuple):
 
 
 class Shaping(NamedTuple):
-    """What a device does to the frames that it sends.
+    """The rate, delay and loss of the frames that a device sends.
 
     - `rate` is in bit/s, or None for no limit.
     - `delay` and `jitter` are in microseconds, and `loss` is in parts per billion.

@@ -198,7 +198,7 @@ class EqualPath(View):
 
 
 class Prediction(View):
-    """What the key `emulate` of its links does to a path. The bounds differ if equal paths do."""
+    """The effect of the key `emulate` on a path. The bounds differ if equal paths do."""
 
     min_delay: float = Field(0.0, description="The delay of the fastest path with empty queues, in seconds.")
     max_delay: float = Field(0.0, description="The delay of the slowest path with empty queues, in seconds.")

@@ -1,4 +1,4 @@
-"""What the process that runs a Mininet script is asked to do, and what it reports."""
+"""The request to the process that runs a Mininet script, and its report."""
 
 from __future__ import annotations
 

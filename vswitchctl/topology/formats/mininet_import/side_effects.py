@@ -1,4 +1,4 @@
-"""Keeps an ordinary script from changing the computer. This is no sandbox: a script can evade all of it."""
+"""Keeps an ordinary script from changing the computer. It is not a sandbox, and can be evaded."""
 
 from __future__ import annotations
 
