@@ -14,6 +14,7 @@ import pytest
 from tests.support.database.clients import SECONDS, Client, Open, connect, lans, rich
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.paths import ROOT
+from tests.support.samples.rich_topology import RICH
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import InvalidTopology
@@ -64,14 +65,16 @@ def test_rows_of_schema_1_23_are_read_and_not_rewritten(tmp_path: Path) -> None:
     """`tests/compat` has recorded databases for the earlier schemas."""
     schema = json.loads(schema_path().read_text()) | {"version": "1.23.0"}
     tables = [name for name, table in schema["tables"].items() if table["columns"].pop(EXTRA_KEYS, None)]
+    # No release with that schema knew the key `emulate`.
+    topology = rich(links=[{**link, "emulate": None} for link in RICH["links"]])
     with intent_server() as server:
         with closing(Client(server.remote, timeout=SECONDS)) as database:
-            written = database.write(rich(), {})
+            written = database.write(topology, {})
         send_request(server.remote, "convert", [DATABASE, schema])
         assert convert_served(server.remote, schema_path(), tmp_path / "intent.db")[0] == "1.23.0"
         versions = server.versions(*tables)
         with closing(Client(server.remote, timeout=SECONDS)) as database:
-            assert database.read()["rich"] == written == database.write(rich(), {})
+            assert database.read()["rich"] == written == database.write(topology, {})
         assert server.versions(*tables) == versions
 
 
