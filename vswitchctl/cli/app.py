@@ -80,9 +80,6 @@ def run(
     _check_apps(apps)
     if user_flags is not None and not user_flags.is_file():
         raise UserError(f"{user_flags} is not a file", "give --user-flags the path of a Python file")
-    for file in config_files or ():
-        if file.is_dir():
-            raise UserError(f"{file} is a folder", "give --config-file the path of a file")
     settings += [[f"--config-file={file}"] for file in config_files or ()]
     if wsapi_port is not None:
         settings.append([f"--wsapi-port={wsapi_port}"])
