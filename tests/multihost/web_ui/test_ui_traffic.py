@@ -109,7 +109,7 @@ def test_a_path_uses_the_closest_interface_unless_the_user_names_another(page: P
     source_field.fill("site/app-2:eth0")
     source_field.press("Enter")
     expect(page.locator(".verdict.bad")).to_contain_text(
-        "is in network db, and no route leads to that network"
+        "leads through app-2:eth1 instead of app-2:eth0; dropped by port security"
     )
     expect(source_field).to_have_value("site/app-2:eth0")
     assert drawn(page, ".path", "link") == {"app-2:eth0--br-hv2"}
