@@ -212,12 +212,14 @@ class Elector(Worker, Watcher):
                 unreached = find_unreached(seat.contests, reach, regained, seat.heard(snapshot))
                 networks = choose_heartbeat_networks(seat, reach, state.heartbeat_networks)
                 state = replace(state, heartbeat_networks=networks, unreached=unreached)
+            unusable = frozenset(name for name in seat.contests if not seat.is_usable(snapshot, name))
             state = replace(
                 state,
                 stopped=snapshot.fact(STOPPED_STANDBYS).get(seat.key, frozenset()),
-                active=_active_networks(seat, snapshot),
+                # A pinned uplink must not take a gateway back when its network becomes usable again.
+                active=_active_networks(seat, snapshot) - unusable,
                 remembered=remember_heartbeats(seat, state, reach or Reach(), seat.heard(snapshot)),
-                unusable=frozenset(name for name in seat.contests if not seat.is_usable(snapshot, name)),
+                unusable=unusable,
             )
             state = self._judge_networks(seat, state, stored, snapshot, now)
             uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now)
