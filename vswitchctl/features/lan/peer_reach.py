@@ -26,7 +26,7 @@ class Reach(NamedTuple):
     - `missing` holds the paths that do not, to peers that reply in another network.
     - `isolated` lists the outside networks in which neither a peer nor a next hop replies.
     - `unheard` lists the peers that reply, but whose heartbeats do not arrive.
-    - `gone` lists the peers whose heartbeats do not arrive, although no missing VLAN explains that.
+    - `gone` lists the peers whose heartbeats do not arrive, although no missing VLAN can explain that.
     """
 
     reached: frozenset[Path] = frozenset()
@@ -48,7 +48,7 @@ SILENT_VLANS: Final = Fact("VLANs that the last health check found broken", froz
 
 
 class Survey:
-    """The replies to two rounds of probes, and those of the next hops between them.
+    """The replies to two rounds of probes, and the replies of the next hops between the rounds.
 
     `next_hops` covers the networks that have a next hop, and in which no peer replied in the first round.
     """
@@ -86,12 +86,14 @@ class Survey:
         failed = self.failed.intersection(paths)
         missing = {(name, peer) for name, peer in failed if peer in alive and name not in self._changed}
         without_next_hop = {network for network, has_replied in self.next_hops.items() if not has_replied}
+        # A probe can end without a result on a busy host, so its VLAN may be missing too.
+        may_lack_vlan = alive & {peer for _, peer in set(paths) - reached}
         return Reach(
             reached=frozenset(reached),
             missing=frozenset(missing),
             isolated=frozenset(without_next_hop.intersection(outside) - self._changed),
             unheard=frozenset(alive & silent_peers),
-            gone=frozenset(silent_peers - {peer for _, peer in missing}),
+            gone=frozenset(silent_peers - may_lack_vlan),
         )
 
 

@@ -10,7 +10,7 @@ import pytest
 from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id, rank_candidates
 from vswitchctl.features.lan.elector import find_unreached
 from vswitchctl.features.lan.failover_order import mark
-from vswitchctl.features.lan.peer_reach import MAX_COMPARISONS, Path, Reach, survey_paths
+from vswitchctl.features.lan.peer_reach import MAX_COMPARISONS, Path, Reach, Survey, survey_paths
 from vswitchctl.features.lan.uplink_timers import PROBATION_TIME, UplinkTimers
 from vswitchctl.model.state.gateways import Standing, UplinkElection
 
@@ -96,6 +96,24 @@ def test_the_probes_of_a_flapping_network_end_and_blame_no_peer() -> None:
     timeline = Timeline(lambda _, target: target == "up2" and timeline.rounds % 2 == 0)
     assert not timeline.survey().missing
     assert timeline.rounds == MAX_COMPARISONS + 1
+
+
+@pytest.mark.parametrize(
+    ("replies", "is_gone"),
+    [
+        ({"db": True, "wan": True}, True),
+        ({"db": False, "wan": False}, True),
+        ({"db": True, "wan": False}, False),
+        ({"db": True}, False),
+    ],
+    ids=["stopped heartbeats", "dead", "missing VLAN", "probe without a result"],
+)
+def test_a_peer_without_heartbeats_is_gone_unless_it_may_lack_their_vlan(
+    replies: dict[str, bool], is_gone: bool
+) -> None:
+    by_path = {(network, "up1"): has_replied for network, has_replied in replies.items()}
+    reach = Survey(by_path, {}, by_path).reach([("db", "up1"), ("wan", "up1")], WAN, {"up1"})
+    assert ("up1" in reach.gone) == is_gone
 
 
 def test_after_a_repair_a_silent_peer_keeps_its_place_until_the_probation_ends() -> None:
