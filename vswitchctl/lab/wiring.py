@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -38,6 +39,9 @@ Wire = FaultKind
 """One of the two networks of a lab host: 'link' is the underlay, and 'mgmt' is the management network."""
 
 WIRES: Final[tuple[Wire, ...]] = ("link", "mgmt")
+
+BLOCKING_TABLE: Final = re.compile(r"(link|mgmt)-\d+-\d+")
+"""The name of a table that blocks traffic has the network and the numbers of the two hosts."""
 
 MANAGEMENT_BRIDGE = "mgmt"
 MANAGEMENT_MTU = 1500
@@ -156,7 +160,6 @@ class Underlay:
             LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down
         ]
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
-            # A table name such as 'link-1-2' has the network and the numbers of the two hosts.
             table_name_parts = [table.split("-") for table in _list_blocking_tables(rules)]
         blocked = [
             LabFault(kind=cast(Wire, wire), hosts=(names[int(first)], names[int(second)]))
@@ -310,4 +313,6 @@ def _match_expressions(expression: str, field: dict[str, int], value: bytes) -> 
 
 
 def _list_blocking_tables(rules: NFTables) -> list[str]:
-    return [str(table.get("name")) for table in rules.get_tables()]
+    """Return the tables of injected faults, without any that the user has added to the lab's switches."""
+    names = [str(table.get("name")) for table in rules.get_tables()]
+    return [name for name in names if BLOCKING_TABLE.fullmatch(name)]
