@@ -13,8 +13,8 @@ from vswitchctl.features.lan.gateway_announcements import ActiveGateways
 from vswitchctl.features.lan.mac_announcements import MovedLanEntries
 from vswitchctl.features.lan.peer_prober import PeerProber
 from vswitchctl.features.lan.role_changes import RoleChanges
-from vswitchctl.features.lan.saved_elections import restore_elections
-from vswitchctl.features.lan.saved_findings import restore_findings
+from vswitchctl.features.lan.saved_elections import ElectionFile
+from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
 from vswitchctl.model.state.gateways import LISTEN_FIRST
 from vswitchctl.reconcile.announcer import AnnouncementSource
@@ -35,8 +35,8 @@ def create_announcement_sources(context: RuntimeContext) -> Iterator[Announcemen
 
 
 def restore_facts(state_dir: Path) -> SubmittedFacts:
-    elections = ELECTIONS.value_in(restore_elections(state_dir))
-    return {ELECTIONS: {**LISTEN_FIRST, **elections}, **restore_findings(state_dir)}
+    elections = ELECTIONS.value_in(ElectionFile(state_dir).restore())
+    return {ELECTIONS: {**LISTEN_FIRST, **elections}, **FindingFile(state_dir).restore()}
 
 
 HOOKS = RuntimeHooks(

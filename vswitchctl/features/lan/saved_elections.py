@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
-from vswitchctl.drivers.full_disk import RetriedWrite
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.state.gateways import Election, Standing
-from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.snapshot import ELECTIONS, SubmittedFacts
-
-LOG = logging.getLogger(__name__)
 
 FILE_NAME: Final = "gateway-elections.json"
 
@@ -38,39 +34,23 @@ def _identify_boot() -> str:
 
 
 class ElectionFile:
-    """Writes the elections when they change. The file exists only while the host takes part in one."""
+    """The file exists only while the host takes part in an election."""
 
     def __init__(self, state_dir: Path) -> None:
-        self._path = state_dir / FILE_NAME
-        self._retried = RetriedWrite(self._path, "a restart of the daemon may move a gateway")
-        self._saved: Mapping[str, Election] | None = None
+        self._file = SavedModel(state_dir / FILE_NAME, _Saved, "a restart of the daemon may move a gateway")
+        self._boot = _identify_boot()
 
     def save(self, elections: Mapping[str, Election]) -> None:
-        if elections != self._saved:
-            self._saved = elections
-            self._retried(lambda: self._write(elections))
+        self._file.save(_Saved(boot=self._boot, elections=dict(elections)) if elections else None)
 
-    def _write(self, elections: Mapping[str, Election]) -> None:
-        if not elections:
-            self._path.unlink(missing_ok=True)
-            return
-        saved = _Saved(boot=_identify_boot(), elections=dict(elections))
-        write_private(self._path, saved.model_dump_json().encode())
-
-
-def restore_elections(state_dir: Path) -> SubmittedFacts:
-    """Return the saved elections. After a boot, the host has no gateways and starts on probation."""
-    path = state_dir / FILE_NAME
-    try:
-        saved = _Saved.model_validate_json(path.read_bytes())
-    except FileNotFoundError:
-        return {}
-    except (OSError, ValidationError):
-        LOG.warning("cannot read %s, so this host starts as a standby host", path)
-        return {}
-    if saved.boot == _identify_boot():
-        return {ELECTIONS: saved.elections}
-    return {ELECTIONS: {name: _after_boot(election) for name, election in saved.elections.items()}}
+    def restore(self) -> SubmittedFacts:
+        """Return the saved elections. After a boot, the host has no gateways and starts on probation."""
+        saved = self._file.read()
+        if saved is None:
+            return {}
+        if saved.boot == self._boot:
+            return {ELECTIONS: saved.elections}
+        return {ELECTIONS: {name: _after_boot(election) for name, election in saved.elections.items()}}
 
 
 def _after_boot(election: Election) -> Election:

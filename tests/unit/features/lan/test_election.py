@@ -11,7 +11,7 @@ import pytest
 from vswitchctl.features.lan.compile_active_gateway import is_undisputed
 from vswitchctl.features.lan.election import Candidate, Contest, heartbeat_id, rank_candidates
 from vswitchctl.features.lan.failover_order import mark
-from vswitchctl.features.lan.saved_elections import FILE_NAME, ElectionFile, restore_elections
+from vswitchctl.features.lan.saved_elections import FILE_NAME, ElectionFile
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
 from vswitchctl.reconcile.snapshot import ELECTIONS
 
@@ -73,10 +73,10 @@ def test_a_restart_keeps_the_state_and_a_boot_begins_a_probation(tmp_path: Path)
     )
     elections = {"site": Election({"up1": state})}
     ElectionFile(tmp_path).save(elections)
-    assert restore_elections(tmp_path) == {ELECTIONS: elections}
+    assert ElectionFile(tmp_path).restore() == {ELECTIONS: elections}
     file = tmp_path / FILE_NAME
     file.write_text(json.dumps({**json.loads(file.read_text()), "boot": "an earlier one"}))
-    booted = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
+    booted = ELECTIONS.value_in(ElectionFile(tmp_path).restore())["site"]
     assert booted.of("up1") == UplinkElection(Standing.RETURNING, frozenset({"db"}), is_pinned=True)
     ElectionFile(tmp_path).save({})
     assert not file.exists()
@@ -102,10 +102,10 @@ def test_a_damaged_file_is_reported_and_replaced(
     tmp_path: Path, content: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
     (tmp_path / FILE_NAME).write_bytes(content)
-    assert restore_elections(tmp_path) == {}
+    assert ElectionFile(tmp_path).restore() == {}
     assert f"cannot read {tmp_path / FILE_NAME}" in caplog.text
     ElectionFile(tmp_path).save({"site": Election()})
-    assert restore_elections(tmp_path) == {ELECTIONS: {"site": Election()}}
+    assert ElectionFile(tmp_path).restore() == {ELECTIONS: {"site": Election()}}
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_a_damaged_file_is_reported_and_replaced(
 )
 def test_a_file_with_other_keys_or_spacing_keeps_the_standing(tmp_path: Path, content: bytes) -> None:
     (tmp_path / FILE_NAME).write_bytes(content)
-    restored = ELECTIONS.value_in(restore_elections(tmp_path))["site"]
+    restored = ELECTIONS.value_in(ElectionFile(tmp_path).restore())["site"]
     assert restored.of("up1") == UplinkElection(Standing.MAINTENANCE, is_pinned=True)
 
 

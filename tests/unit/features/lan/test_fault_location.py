@@ -9,7 +9,7 @@ import pytest
 
 from vswitchctl.features.lan.fault_location import find_missed_uplinks, find_own_faults
 from vswitchctl.features.lan.peer_reach import Survey, survey_paths
-from vswitchctl.features.lan.saved_findings import FILE_NAME, FindingFile, restore_findings
+from vswitchctl.features.lan.saved_findings import FILE_NAME, FindingFile
 from vswitchctl.model.state.uplink_findings import ALL_NETWORKS, MissedUplink, UplinkFinding
 from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS
 
@@ -95,8 +95,8 @@ def test_the_findings_survive_a_restart_and_a_damaged_file_is_ignored(tmp_path: 
     findings = {"site": {"a": UplinkFinding(NETWORKS, frozenset({MissedUplink("a", "b", "db")}))}}
     file = FindingFile(tmp_path)
     file.save(findings)
-    assert restore_findings(tmp_path) == {UPLINK_FINDINGS: findings}
+    assert FindingFile(tmp_path).restore() == {UPLINK_FINDINGS: findings}
     (tmp_path / FILE_NAME).write_text('{"findings": 1}')
-    assert restore_findings(tmp_path) == {}
+    assert FindingFile(tmp_path).restore() == {}
     file.save({})
     assert not list(tmp_path.iterdir())
