@@ -110,6 +110,13 @@ def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: St
     stack.cli("destroy", "square", "--yes")
 
 
+def test_the_mininet_commands_of_the_readme_are_steps_of_a_tutorial() -> None:
+    steps = [line.text for line in documents.commands("docs/tutorials/from-mininet.md")]
+    commands = "".join(documents.section("Bring your Mininet lab and your Ryu app")).splitlines()
+    assert len(commands) == 4
+    assert set(commands) <= set(steps)
+
+
 def test_the_migration_of_the_readme_is_a_step_of_a_tutorial() -> None:
     """tests/vm/test_tutorials.py runs that step."""
     tutorial = "docs/tutorials/three-hosts.md"
