@@ -98,9 +98,8 @@ class Openings(Worker):
             return None
         before = with_own_cache(write.before, self._cache)
         after = with_own_cache(write.after, self._cache)
-        summary = summarize_traffic(before, after, only_from_outside=True)
-        changes = (line.change for line in summary.lines)
-        openings = [change for change in changes if change.gained and change.networks[0] == OUTSIDE]
+        summary = summarize_traffic(before, after, only_new_access=True)
+        openings = [line.change for line in summary.lines if line.change.networks[0] == OUTSIDE]
         if not openings and summary.is_complete:
             return None
         operation = write.operation

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import closing
 from queue import Queue
 from types import SimpleNamespace
@@ -69,3 +70,42 @@ def test_a_comparison_that_reaches_its_limit_is_not_taken_for_safe(first_event, 
     event = first_event(CLOSED, INSIDE)
     assert "may have opened access" in event.message
     assert event.fields["complete"] is False
+
+
+def openings_between(before: str, after: str) -> list[str]:
+    found = summary.summarize_traffic(
+        named(text=before).topology, named(text=after).topology, only_new_access=True
+    )
+    assert found.is_complete
+    changes = (line.change for line in found.lines)
+    return [f"{one.traffic} from {one.source_addresses or one.source} to {one.to}" for one in changes]
+
+
+def renamed(text: str, old: str) -> str:
+    return re.sub(rf"(?<!interface: )\b{old}\b", "other-name", text)
+
+
+def with_spare_network(text: str) -> str:
+    spare = "  spare: {tenant: shop, subnets: [10.9.0.0/24], gateway: 10.9.0.1}\n  wan:"
+    return text.replace("  wan:", spare).replace("networks: [web]", "networks: [web, spare]")
+
+
+@pytest.mark.parametrize("name", ["web", "wan", "db", "wan0", "edge"])
+def test_a_rename_opens_nothing(name):
+    assert openings_between(OPEN, renamed(OPEN, name)) == []
+
+
+@pytest.mark.parametrize("name", ["web", "wan"])
+def test_a_rename_hides_no_opening(name):
+    assert openings_between(CLOSED, renamed(OPEN, name)) == ["tcp 22 from outside to db:eth0"]
+
+
+def test_a_renamed_network_hides_no_new_target_of_a_forward():
+    found = openings_between(NAMED, renamed(edited_text(("web/web1:80", "web/web2:80")), "web"))
+    assert found and all("/web2" in text for text in found)
+
+
+def test_a_removed_network_opens_only_what_a_rule_allows_for_its_subnet():
+    assert openings_between(with_spare_network(OPEN), OPEN) == []
+    trusting = edited_text(EXPOSED, ("[5432], from: {group: frontends}", "[22], from: 10.9.0.0/24"))
+    assert openings_between(with_spare_network(trusting), trusting) == ["tcp 22 from 10.9.0.0/24 to db:eth0"]

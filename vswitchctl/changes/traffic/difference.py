@@ -159,7 +159,7 @@ class Comparison:
         """Split a difference into the services that also pass between the primary addresses, and the rest."""
         key = found.receiver.group, found.gained
         for_outside = self._changed_for_outside.get(key, NOTHING)
-        if found.sender.group.port.is_uplink and _has_most_addresses(found.box.sources):
+        if found.sender.group.port.is_uplink and has_most_addresses(found.box.sources):
             self._changed_for_outside[key] = for_outside | _received(found)
         is_like_outside = found.path.is_relayed and not _received(found) - for_outside
         if is_like_outside and not found.is_certain and not found.sender.group.may_send_otherwise:
@@ -185,7 +185,7 @@ class Comparison:
                 yield found._replace(box=found.box._replace(services=some), is_implied=is_implied)
 
 
-def _has_most_addresses(some: Ranges) -> bool:
+def has_most_addresses(some: Ranges) -> bool:
     return any(2 * (some & version).size > version.size for version in VERSIONS.values())
 
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.changes.traffic.difference import Comparison, Difference
 from vswitchctl.changes.traffic.dns_names import NameDifference, list_name_differences
 from vswitchctl.changes.traffic.lines import Line, count_line_steps, list_lines
+from vswitchctl.changes.traffic.new_access import select_new_access
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.validate import validate_submitted
@@ -26,7 +29,7 @@ class TrafficSummary(NamedTuple):
 
 
 def summarize_traffic(
-    old: Topology, new: Topology, *, impact: bool = False, only_from_outside: bool = False
+    old: Topology, new: Topology, *, impact: bool = False, only_new_access: bool = False
 ) -> TrafficSummary:
     steps = BASE_STEPS + STEPS_PER_NODE * max(len(old.nodes), len(new.nodes))
     work = Work(steps * IMPACT_FACTOR if impact else steps)
@@ -35,11 +38,11 @@ def summarize_traffic(
     is_complete = False
     try:
         comparison = Comparison(old, new, work)
-        found = comparison.list_from_outside() if only_from_outside else comparison.list_differences()
+        found = comparison.list_from_outside() if only_new_access else comparison.list_differences()
         for difference in found:
             work.spend(count_line_steps(difference))
             differences.append(difference)
-        if not only_from_outside:
+        if not only_new_access:
             names += list_name_differences(comparison.groups)
         is_complete = True
     except TooMuchWork:
@@ -49,6 +52,9 @@ def summarize_traffic(
         if not has_errors(old) and not has_errors(new):
             raise
     work.lift_limit()  # Explaining a line repeats only a part of the work that has found it.
+    if only_new_access:
+        rewiring = Rewiring(Stored(old, 0, {}), Stored(new, 0, {}))
+        differences = select_new_access(differences, rewiring, work)
     return TrafficSummary(differences, list_lines(differences, names), is_complete)
 
 
