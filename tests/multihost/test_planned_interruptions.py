@@ -15,8 +15,6 @@ from vswitchctl.runtime.time_scale import scaled
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(scaled(300))]
 
 WITHOUT_SPARE_HOST = Layout(has_spare_host=False)
-SPLIT_NETWORK = "networks/stage"
-"""One host lacks this VLAN, and so runs a second gateway."""
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +30,7 @@ def active_gateways(site: Site) -> set[tuple[str, str]]:
         events = site.lab.api(name, "/events:latest?kind=gateway&host=.")
         latest = {event["entity"]: event["kind"] for event in sorted(events, key=lambda one: one["number"])}
         active |= {(entity, name) for entity, kind in latest.items() if kind == "gateway.taken"}
-    return {(entity, name) for entity, name in active if entity != SPLIT_NETWORK}
+    return active
 
 
 def change_hosts(site: Site, after: Layout) -> int:
@@ -41,8 +39,7 @@ def change_hosts(site: Site, after: Layout) -> int:
     expected = active_gateways(site)
     announcement = change(site, after)
     assert {entry["kind"] for entry in announcement.interruptions} <= {"gateway-moves", "mac-changes"}
-    entries = [entry for entry in announcement.interruptions if entry["entity"] != SPLIT_NETWORK]
-    moves = [entry for entry in entries if entry["kind"] == "gateway-moves"]
+    moves = [entry for entry in announcement.interruptions if entry["kind"] == "gateway-moves"]
     for move in moves:
         expected ^= {(move["entity"], host) for host in move["hosts"]}
     until(lambda: active_gateways(site) == expected, f"the gateways are {sorted(expected)}", scaled(40))

@@ -115,6 +115,8 @@ def _predict_host(
     if seat is None:
         return hosts[0] if hosts else None
     contest = seat.contests[old_name]
+    if _lacks_network(seat, old_name, snapshot):
+        return contest.own.host if contest.own.host in hosts else None
     ranking = seat.ranking(old_name, snapshot)
     candidates = (contest.own, *seat.peers(old_name))
     for candidate in candidates:
@@ -127,6 +129,15 @@ def _predict_host(
             penalties[candidate.host] = 0 if weight is None else weight
     # Among equal penalties, the first host in the new failover order wins.
     return min(hosts, key=lambda host: penalties.get(host, 0), default=None)
+
+
+def _lacks_network(seat: Seat, network: str, snapshot: Snapshot) -> bool:
+    """Check whether the LAN cuts this host off in a network, so that it will not reach a new host either.
+
+    With a single peer, the fault may as well be on the other side.
+    """
+    peers = {(network, peer.uplink) for peer in seat.peers(network)}
+    return len(peers) > 1 and peers <= seat.state(snapshot).unreached
 
 
 def _local_macs(topology: Topology, network: str, host: str) -> set[int]:
