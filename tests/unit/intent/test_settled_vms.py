@@ -139,3 +139,13 @@ def test_only_a_new_vm_is_judged_and_allocated() -> None:
     nics = [one.nic for one in (*rows, row(50))]
     assert calls_of(lambda: allocate(SITES[0], rows, notes, nics))["_build_row"] == 1
     assert calls_of(lambda: decide([*rows, row(50)], notes, []))["_find_holder"] == 1
+
+
+@pytest.mark.parametrize(("destination", "refused_hosts"), [("hv2", []), ("hv3", ["hv1"])])
+def test_the_row_that_a_removed_host_keeps_after_a_migration_is_not_a_claim(destination, refused_hosts):
+    former = row(1)
+    present = former._replace(host="hv2", since=former.since + 1)
+    move = Move("hv1", "site", former.name, 1, destination, "br2")
+    claims = Claims([former, present], Notes(locks_of(former)), ("hv2", "hv3"), [move])
+    assert [claim.host for claim in claims.refused] == refused_hosts
+    assert claims.rows[0] == present

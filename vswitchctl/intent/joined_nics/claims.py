@@ -134,7 +134,7 @@ class Claims:
         owners = self._notes.chain(domain)
         if not owners or owners[-1] not in since_by_host:
             # The VM has no lock, or its last owner no longer reports it. The lowest number wins.
-            if owners:
+            if owners and all(row.host != owners[-1] for row in rows):
                 self._report_unused_lock(owners[0], f"{VM} {domain}", rows[0])
             return min(since_by_host, key=lambda host: (since_by_host[host], host))
         holder = owners[-1]
@@ -170,6 +170,9 @@ class Claims:
             original = held.get(row.mac)
             if original is None:
                 self._ignored.add(row)
+            # A former host keeps its row for a while, even if it is removed from the topology meanwhile.
+            if not self._takes_part(row.host) and holder in self._destinations(row):
+                continue
             # The destination of a migration writes a copy of the holder's row, with a higher number.
             may_migrate = (
                 original is not None
