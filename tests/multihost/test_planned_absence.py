@@ -76,6 +76,9 @@ def assert_changes_succeed(site: NatSite) -> None:
 def assert_lists_succeed(site: NatSite) -> None:
     for command in ("show ports", "show topologies", "show hosts", "flows --limit 1", "events", "macs"):
         assert NOTE in site.run("hv1", "sh", "-c", f"vswitchctl {command} 2>&1"), command
+    ports = site.on("hv1", "vswitchctl", "show", "ports", "--json")
+    assert {port["host"] for port in json.loads(ports.stdout)} == {"hv1", "hv2"}
+    assert json.loads(ports.stderr) == {"absent_hosts": ["hv3"]}
     assert [name for name, host in hosts(site).items() if host["absent"]] == ["hv3"]
     assert [host["name"] for host in read(site, "cluster", "status")["hosts"] if host["absent"]] == ["hv3"]
     assert not site.succeeds("hv1", "vswitchctl", "cluster", "status", "--wait", "--timeout", "1")

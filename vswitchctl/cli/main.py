@@ -14,10 +14,9 @@ import typer
 from vswitchctl import config_file
 from vswitchctl.cli import completion
 from vswitchctl.cli.commands import Commands
-from vswitchctl.cli.common.absence import describe_absence
+from vswitchctl.cli.common.absence import report_absence
 from vswitchctl.cli.common.context import Invocation, invocation
 from vswitchctl.cli.common.output import (
-    note_line,
     print_document,
     report_error,
     warn_of_missing_hosts,
@@ -157,7 +156,7 @@ def run(arguments: list[str]) -> int:
         return EXIT_INTERRUPTED
     warn_of_missing_hosts(state.missing)
     if state.absent:
-        note_line(f"{describe_absence(state.absent)}, so the result covers only the other hosts")
+        report_absence(state.absent, json=state.json)
     return _exit_code(result, state)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
 
+from vswitchctl.cli.common.output import note_line, print_lines
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 
 if TYPE_CHECKING:
@@ -16,6 +17,16 @@ def describe_absence(hosts: Collection[str]) -> str:
     names = ", ".join(sorted(hosts))
     subject = f"host {names} is" if len(hosts) == 1 else f"hosts {names} are"
     return f"{subject} off for maintenance"
+
+
+def report_absence(hosts: Collection[str], *, json: bool) -> None:
+    """Name the hosts that a result omits on standard error, because a JSON array has no room for them."""
+    if json:
+        from json import dumps
+
+        print_lines([dumps({"absent_hosts": sorted(hosts)})], err=True)
+    else:
+        note_line(f"{describe_absence(hosts)}, so the result covers only the other hosts")
 
 
 def find_expected_causes(faults: Iterable[HealthView], absent_hosts: Collection[str]) -> set[str]:
