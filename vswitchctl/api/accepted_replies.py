@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from vswitchctl.compiler.libvirt_protection import SENTENCE_JOINT
 from vswitchctl.model.state.acceptances import Acceptances, WarningKey, accepted_reason
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.vms import NicView, VmView
-from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE, rank
+from vswitchctl.model.warning_kinds import rank
 
 
 def plan_with_acceptances(plan: PlanView, acceptances: Acceptances) -> PlanView:
@@ -30,9 +29,7 @@ def vm_with_acceptances(vm: VmView, acceptances: Acceptances) -> VmView:
 
 
 def _mark_nic(nic: NicView, acceptances: Acceptances) -> NicView:
-    """Mark a NIC whose only remark is an accepted MTU. All other remarks about a NIC are faults."""
-    if not nic.reason or SENTENCE_JOINT in nic.reason:
+    if nic.warning is None:
         return nic
-    message, _, _remedy = nic.reason.partition("; ")
-    key = WarningKey(VM_MTU_TOO_LARGE, nic.topology, nic.entity)
-    return nic.model_copy(update={"accepted": accepted_reason(acceptances, key, message)})
+    key = WarningKey(nic.warning.code, nic.topology, nic.entity)
+    return nic.model_copy(update={"accepted": accepted_reason(acceptances, key, nic.warning.message)})

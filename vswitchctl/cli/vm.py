@@ -138,7 +138,7 @@ def _print_reasons(views: Sequence[VmView], verbose: bool) -> None:
 
 
 def _kind_of_reason(nic: NicView) -> object:
-    return nic.status, wording(nic.reason)
+    return nic.warning.code if nic.warning else (nic.status, wording(nic.reason))
 
 
 vm_app.command("address")(choose_address)

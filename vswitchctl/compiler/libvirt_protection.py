@@ -25,8 +25,6 @@ The reason is that the NIC relies on a libvirt filter, port isolation or rate li
 not work on Open vSwitch.
 """
 
-SENTENCE_JOINT = ". Also, "
-
 
 class LostProtection(NamedTuple):
     """A libvirt setting, such as a network filter, that stops protecting a VM on Open vSwitch.
@@ -86,7 +84,7 @@ def join_sentences(sentences: Iterable[str]) -> str:
 
     Do not join them with semicolons. In error messages, a semicolon introduces the suggested fix.
     """
-    return SENTENCE_JOINT.join(dict.fromkeys(filter(None, sentences)))
+    return ". Also, ".join(dict.fromkeys(filter(None, sentences)))
 
 
 def find_unprotected_interfaces(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, LostProtection]]:

@@ -18,6 +18,7 @@ class Fault(NamedTuple):
       from `host` to `blocks`.
     - `area` and `check` are the labels in `doctor`. By default, a part's kind determines them.
     - `code` names a warning for `warning accept`. By default, it is derived from `check`.
+    - `members` has the addresses of the database servers that the fault concerns.
     """
 
     severity: Health
@@ -37,6 +38,7 @@ class Fault(NamedTuple):
     area: Area = "daemon"
     check: str = ""
     code: str = ""
+    members: tuple[str, ...] = ()
 
     @property
     def is_present(self) -> bool:

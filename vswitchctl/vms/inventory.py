@@ -39,9 +39,11 @@ from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, Topology, Vm
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.graph.mtu import describe_mtu_problem, network_mtus
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 from vswitchctl.vms.importing.lans import with_lans
 from vswitchctl.vms.importing.topology import discover
@@ -213,6 +215,8 @@ class _VmSnapshot:
             for network in libvirt_names(stored.declared):
                 self._topologies[network_bridge(name, network)] = name
         self._refused = _refused_nics(intent)
+        self._intent = intent
+        self._mtus: dict[str, Mapping[str, int]] = {}
 
     def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
         """Return the topology interface that declares a VM's NIC, or None.
@@ -274,7 +278,22 @@ class _VmSnapshot:
             addresses=addresses.texts if addresses is not None else (),
             addresses_from=addresses.source if addresses is not None else "",
         )
-        return self._with_refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
+        if declared is None:
+            return self._with_refusal(view, domain)
+        view = _declared_nic(view, declared, states)
+        return self._with_warning(view, declared, vif.xml_mtu) if view.reason else view
+
+    def _with_warning(self, view: NicView, declared: _DeclaredInterface, xml_mtu: int | None) -> NicView:
+        """Add the warning about the MTU if that is the NIC's only remark. All other remarks are faults."""
+        topology = self._intent[declared.topology].topology
+        if declared.topology not in self._mtus:
+            self._mtus[declared.topology] = network_mtus(topology)
+        problem = describe_mtu_problem(topology, declared.end, xml_mtu, self._mtus[declared.topology])
+        if problem is None:
+            return view
+        message, remedy = problem
+        warning = WarningView(code=VM_MTU_TOO_LARGE, message=message, remedy=remedy)
+        return view.model_copy(update={"warning": warning}) if view.reason == warning.text else view
 
     def _with_refusal(self, view: NicView, domain: Domain) -> NicView:
         """Return the view, marked as pending with the reason if the NIC's network has refused the NIC."""

@@ -9,8 +9,10 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served
 from vswitchctl.changes.refuse import validation_warnings
 from vswitchctl.cli.warning_text import finding_lines, new_warnings
+from vswitchctl.cluster.database.faults import faults
 from vswitchctl.diagnostics.doctor.site_warnings import is_planned
 from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.vms import NicView, VmView
@@ -106,9 +108,11 @@ def test_a_refused_acceptance_stores_nothing(cli: CommandLine, api: Served, find
 
 
 def test_vm_list_merges_and_hides_the_warnings_of_nics(cli: CommandLine, api: Served):
+    too_large = WarningView(code="vm-mtu-too-large", message=TOO_LARGE.format(1450), remedy="fix it")
+
     def vm(name, more=""):
-        reason = f"{TOO_LARGE.format(1450)}; fix it{more}"
-        nic = NicView(mac="m", topology="shop", entity=f"interfaces/{name}", status="in-sync", reason=reason)
+        fields = {"reason": too_large.text + more, "warning": None if more else too_large}
+        nic = NicView(mac="m", topology="shop", entity=f"interfaces/{name}", status="in-sync", **fields)
         return VmView(domain=name, state="running", nics=(nic,))
 
     def remarks(*options):
@@ -171,8 +175,21 @@ def test_different_warnings_about_a_file_keep_their_lines():
     assert finding_lines(findings, verbose=False) == findings
 
 
-@pytest.mark.parametrize(("maintenance", "expected"), [({"hv1"}, True), ({"hv11"}, False), (set(), False)])
-def test_a_missing_member_is_planned_only_if_its_host_is_in_maintenance(maintenance, expected):
+@pytest.mark.parametrize(
+    ("unreachable", "maintenance", "expected"),
+    [([1], {"hv1"}, True), ([1], {"hv11"}, False), ([1], set(), False), ([1, 5], {"hv1"}, False)],
+)
+def test_missing_members_are_planned_only_if_their_hosts_are_in_maintenance(
+    unreachable, maintenance, expected
+):
     hosts = {f"hv{number}": StoredHost(f"hv{number}", "", f"192.0.2.{number}:6644") for number in (1, 11)}
-    found = "the database cluster cannot reach 1 of its 3 members (192.0.2.1:6643)"
-    assert is_planned(warning("cluster", found, code="member-unreachable"), hosts, maintenance) == expected
+    members = [
+        MemberView(
+            id=str(number), address=f"ssl:192.0.2.{number}:6643", role="follower",
+            reachable=number not in unreachable, here=number == 2,
+        )
+        for number in (1, 2, 3, 5, 11)
+    ]  # fmt: skip
+    cluster = ClusterView(kind="cluster", state="", writable=True, members=members, size=0, schema_version="")
+    (fault,) = faults(cluster)
+    assert is_planned(fault.as_finding(), hosts, maintenance) == expected

@@ -92,6 +92,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
                 + (f". {firewall}" if firewall else "")
             ),
             code=MEMBER_UNREACHABLE,
+            members=tuple(silent),
         )
     missing = [address for address in unreachable if address not in listening]
     if missing:
@@ -115,6 +116,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
                 f"vswitchctl db leave --member {missing[0]}"
             ),
             code=MEMBER_UNREACHABLE,
+            members=tuple(missing),
         )
     if len(cluster.members) == 2 and not unreachable:
         yield Fault(

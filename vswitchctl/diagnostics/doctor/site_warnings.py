@@ -12,7 +12,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.model.views.warnings import WarningView, merge_warnings
-from vswitchctl.model.warning_kinds import MEMBER_UNREACHABLE, rank
+from vswitchctl.model.warning_kinds import rank
 
 
 def is_warning(finding: FindingView) -> bool:
@@ -38,13 +38,11 @@ def mark_accepted(finding: FindingView, acceptances: Acceptances) -> FindingView
 
 def is_planned(finding: FindingView, hosts: Mapping[str, StoredHost], maintenance: Collection[str]) -> bool:
     """Check whether a result only says that the database lacks members whose hosts are in maintenance."""
-    if finding.code != MEMBER_UNREACHABLE:
-        return False
-    addresses = {
-        name: split_socket_address(host.address).host for name, host in hosts.items() if host.address
-    }
-    missing = {name for name, ip in addresses.items() if re.search(rf"[(: ]{re.escape(ip)}:", finding.found)}
-    return bool(missing) and missing.issubset(maintenance)
+    addresses = (host.address for name, host in hosts.items() if name in maintenance and host.address)
+    planned = {split_socket_address(address).host for address in addresses}
+    without_protocol = (address.partition(":")[2] for address in finding.members)
+    missing = {split_socket_address(address).host for address in without_protocol}
+    return bool(missing) and missing <= planned
 
 
 def with_warnings(

@@ -37,3 +37,4 @@ class FindingView(OnHost):
     )
     code: str = Field("", description="The code by which a warning is accepted.")
     accepted: str = Field("", description="The reason with which the warning was accepted, if it was.")
+    members: tuple[str, ...] = Field((), description="The addresses of the unreachable database servers.")

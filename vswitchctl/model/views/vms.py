@@ -9,6 +9,7 @@ from pydantic import Field, StringConstraints
 from vswitchctl.model.topology import Name, NicMac
 from vswitchctl.model.views.common import OnHost, RequestBody, Status, View
 from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.warnings import WarningView
 
 
 class NicView(View):
@@ -30,7 +31,8 @@ class NicView(View):
     portgroup: str = ""
     mtu: int = Field(0, description="The MTU of the NIC in bytes, or 0 if the domain XML sets no MTU.")
     link_up: bool = True
-    accepted: str = Field("", description="If `reason` is an accepted warning, why it was accepted.")
+    warning: WarningView | None = Field(None, description="The warning, if `reason` says nothing else.")
+    accepted: str = Field("", description="The reason with which `warning` was accepted, if it was.")
     device: str = Field(
         "", description="The TAP device of the NIC. Empty if the NIC currently has no TAP device."
     )
