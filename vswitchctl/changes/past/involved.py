@@ -18,6 +18,7 @@ from vswitchctl.reachability.addresses import parse_address, single_addresses, s
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
 from vswitchctl.topology.queries.nat import forward_address, split_port
+from vswitchctl.topology.queries.used_acls import find_used_acls
 from vswitchctl.topology.queries.vm_references import parse_reference
 from vswitchctl.topology.single_node import reduce_to_endpoints
 
@@ -54,7 +55,7 @@ class Reducer:
         nics = tuple(nic for nic, member in self._nics.items() if not member.names.isdisjoint(kept_names))
         kept = {name for name, member in nodes.items() if not member.names.isdisjoint(kept_names)}
         layout = reduce_to_endpoints(topology, kept | set(_list_bridge_witnesses(topology, nics)))
-        acls = {name: topology.acls[name] for name in _list_used_acls(layout) if name in topology.acls}
+        acls = {name: topology.acls[name] for name in sorted(find_used_acls(layout) & topology.acls.keys())}
         groups = {}
         for rules in acls.values():
             for name in {rule.peer.group or "" for rule in rules} & topology.groups.keys():
@@ -149,14 +150,6 @@ def _list_bridge_witnesses(topology: Topology, nics: Sequence[JoinedNic]) -> Ite
             if interface is not None and interface.network == nic.network:
                 yield split_end(end).node
                 break
-
-
-def _list_used_acls(layout: Topology) -> Iterator[str]:
-    for interface in layout.endpoints().values():
-        yield from interface.acls
-    for network in layout.networks.values():
-        for group in network.portgroups.values():
-            yield from group.acls
 
 
 def _reduce_group(group: Group, kept_names: set[str]) -> Group:

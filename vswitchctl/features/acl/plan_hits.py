@@ -28,6 +28,7 @@ from vswitchctl.reachability.addresses import subnets
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import services
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.used_acls import find_used_acls
 from vswitchctl.topology.queries.vm_references import peer_members
 
 MAX_SUCCESSORS: Final = 50
@@ -85,7 +86,7 @@ def list_shrinking(old: Topology, new: Topology) -> Iterator[Shrinking]:
     """Yield the removed and the narrowed rules of the ACLs that are in use. A group can narrow a rule too."""
     changed_groups = {name for name, group in old.groups.items() if new.groups.get(name) != group}
     changed = [name for name, rules in old.acls.items() if changed_groups or new.acls.get(name) != rules]
-    used = _find_used_acls(old) if changed else set()
+    used = find_used_acls(old) if changed else set()
     # The rules of a renamed ACL continue under its new name.
     of_new_acls = [
         _extent(new, rule) for name in new.acls.keys() - old.acls.keys() for rule in new.acls[name]
@@ -120,16 +121,6 @@ def _list_in_acl(
             # The pairs cannot tell which of two similar rules is gone, because they only count changed keys.
             is_narrowed = any(candidate.shares_services(extent) for candidate in candidates)
             yield Shrinking(name, index + 1, "narrowed" if is_narrowed else "removed")
-
-
-def _find_used_acls(topology: Topology) -> set[str]:
-    used = set[str]()
-    for interface in topology.endpoints().values():
-        used.update(interface.acls)
-    for network in topology.networks.values():
-        for group in network.portgroups.values():
-            used.update(group.acls)
-    return used
 
 
 class _Counters(NamedTuple):

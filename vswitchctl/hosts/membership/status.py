@@ -42,7 +42,7 @@ class ClusterHostView(View):
     """A host of the cluster. `state` is 'ready', or says why the host is not ready.
 
     `closed_ports` lists the TCP ports of the host that the other hosts cannot reach. `absent` is true if
-    the host is off for maintenance, which is no problem.
+    the host is off for maintenance, which is not a problem.
     """
 
     name: str
@@ -105,7 +105,7 @@ def read_status(settings: Settings) -> MembershipView:
         roster = store.read()
         versions = store.daemon_versions()
         maintenance = store.maintenance()
-        safe_hosts = store.safe_hosts() if maintenance else set()
+        safe_hosts = store.safe_hosts() if maintenance else frozenset()
     connections = survey(settings, roster)
     faults = {
         name: next(_find_faults(settings, connections, name, servers), None) for name in roster.contacts

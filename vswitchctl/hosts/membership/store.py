@@ -12,7 +12,7 @@ from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import ApplyError, NotFound, Unreachable
 from vswitchctl.intent.reports.acceptances import end_stored_acceptances
-from vswitchctl.intent.reports.maintenance import SAFE_RECORD
+from vswitchctl.intent.reports.maintenance import select_safe_hosts
 from vswitchctl.intent.topologies.tables import (
     ACCEPTED_WARNING,
     CLUSTER_RECORD,
@@ -52,10 +52,8 @@ class RosterStore:
         """Return the hosts that are in maintenance."""
         return {name for kind, name in self._read_rows() if kind == MAINTENANCE}
 
-    def safe_hosts(self) -> set[str]:
-        """Return the hosts in maintenance that were found safe to switch off."""
-        rows = self._read_rows()
-        return {name for (kind, name), record in rows.items() if (kind, record) == (MAINTENANCE, SAFE_RECORD)}
+    def safe_hosts(self) -> frozenset[str]:
+        return select_safe_hosts((*key, record) for key, record in self._read_rows().items())
 
     def has_quorum(self) -> bool:
         return self._server.wait(0, "==", {"connected": True})

@@ -6,6 +6,7 @@ restoring a backup leaves it unchanged. The row also says whether the host was f
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from vswitchctl.errors import NotFound
@@ -19,6 +20,11 @@ from vswitchctl.topology.similar_names import suggest_name
 UNCHECKED_RECORD: Final = "{}"
 SAFE_RECORD: Final = '{"safe": true}'
 """The two values of the column `record`, which release 0.10.0 does not read."""
+
+
+def select_safe_hosts(rows: Iterable[tuple[str, str, str]]) -> frozenset[str]:
+    """Return the hosts that were found safe to switch off, given the kind, name and record of each row."""
+    return frozenset(name for kind, name, record in rows if (kind, record) == (MAINTENANCE, SAFE_RECORD))
 
 
 class MaintenanceStore(IntentClient):
@@ -40,7 +46,7 @@ class MaintenanceStore(IntentClient):
         """Return the hosts in maintenance that were found safe to switch off."""
         with self._connection.lock:
             rows = self._replica.tables[CLUSTER_RECORD].rows.values()
-            return frozenset(row.name for row in rows if (row.kind, row.record) == (MAINTENANCE, SAFE_RECORD))
+            return select_safe_hosts((row.kind, row.name, row.record) for row in rows)
 
     def set_safe(self, host: str, *, safe: bool) -> None:
         """Record whether a host is safe to switch off. This has no effect unless it is in maintenance.
