@@ -69,7 +69,7 @@ class Site:
         return self.hosts[self.host_of(role)].namespace(self.layout.name(role))
 
     def migrate_guest(self, target: str) -> None:
-        """Migrate the VM. Its streams may lose the packets of the downtime that `migrate` reports."""
+        """Migrate the VM, and judge its streams before the announcement of a change can excuse a loss."""
         self.journal.note(f"  the VM moves from {self.guest.host} to {target}")
         downtime = self.guest.migrate(target)
         self.journal.count("migrations", "of the VM")
@@ -80,7 +80,7 @@ class Site:
             until(partial(stream.has_answer_since, ended_at), f"the packets {path} arrive", RECOVERY_SECONDS)
             gap = stream.take_longest_gap()
             self.journal.note(f"  {path} has lost {gap:.1f} s in a downtime of {downtime:.1f} s")
-            assert gap <= downtime + LONGEST_GAP, f"the packets {path} were lost beyond the downtime"
+            assert gap <= LONGEST_GAP, f"the packets {path} were lost for {gap:.1f} s in a migration"
 
     def open_streams(self) -> None:
         """Start a stream on each path that lacks one. The path must work."""
