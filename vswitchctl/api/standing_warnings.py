@@ -1,6 +1,6 @@
 """Collect the warnings that the site has without any change, and accept or withdraw them.
 
-These are the warnings of `doctor`, and those of a plan that applies each stored topology again.
+They come from `doctor`, and from a plan that applies each stored topology again.
 """
 
 from __future__ import annotations

@@ -85,7 +85,7 @@ class TopologyWriter:
 
         def prepare(basis: Basis) -> Prepared:
             nonlocal replaced
-            replaced = basis.stored  # After a conflict, the last attempt is the one that is stored.
+            replaced = basis.stored  # After a conflict, only the last attempt is stored.
             return self._planner.prepare(request, basis)
 
         write = TopologyWrite(request.name, guarding_controllers(prepare), size, **options)

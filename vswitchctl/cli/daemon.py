@@ -172,7 +172,7 @@ def _require_root(verb: str) -> None:
 def _require_blake2() -> None:
     """Raise UserError unless Python has its own BLAKE2.
 
-    In FIPS mode, RHEL replaces it with that of OpenSSL, which takes neither a size nor a key (the patch
+    In FIPS mode, RHEL replaces it with OpenSSL's BLAKE2, which takes neither a size nor a key (the patch
     00329-fips.patch of its Python). Another hash would change the names and addresses in existing networks.
     """
     try:

@@ -100,8 +100,8 @@ def history(
             "--to",
             metavar="DESTINATION",
             help=(
-                "The destination of that traffic, in the same forms. A port is the one that arrives after "
-                "NAT, unless you give an address."
+                "The destination of that traffic, in the same forms. Give the port as it arrives after "
+                "NAT, unless the destination is an address."
             ),
             autocompletion=complete.ends,
         ),

@@ -313,7 +313,7 @@ def heal(
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Repair all injected faults, or those of one host.
+    """Repair the injected faults of all hosts, or of one host.
 
     If you stopped hosts or daemons by injecting faults, the 'lab heal' command restarts them. The restarted
     hosts and daemons keep their stored state.

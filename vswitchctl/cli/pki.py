@@ -159,8 +159,8 @@ def rotate(ctx: typer.Context, days: DaysOption = 397, json: JsonOption = False)
     certificate. The daemon loads the new certificate automatically.
 
     The hosts of a cluster renew their certificates by themselves, so you rarely need this command. It needs
-    the CA's key, which only the members have. If you manage the certificates by hand, renew that of another
-    host with 'vswitchctl pki issue' on the host that has the key.
+    the CA's key, which only the members have. If you manage the certificates by hand, renew another host's
+    certificate with 'vswitchctl pki issue' on the host that has the key.
     """
     from vswitchctl.cluster.database.known_members import KnownMembers
     from vswitchctl.pki.authority import rotate

@@ -1,4 +1,4 @@
-"""Rank warnings by their code, and merge those of one kind into one line.
+"""Rank warnings by their code, and merge the warnings of each kind into one line.
 
 `apply` uses this module, so it must not import pydantic.
 """

@@ -217,7 +217,7 @@ def _judge_course(course: Course, *, is_internet: bool) -> Answer:
     doubtful = list(_list_doubtful(course, is_internet=is_internet))
     arriving = (box._replace(services=way.after_nat(box.services)) for box in connections)
     if not subtract(arriving, doubtful, at_sender.party.site.work):
-        return Answer("undecided", Cause("the file does not say where that outside address lies"), parts)
+        return Answer("undecided", Cause("the file does not locate that outside address"), parts)
     allowing = [rule_cause(entry) for entry in entries if entry.allows]
     cause = allowing[0] if allowing else Cause("no ACL filters the packet")
     return Answer("allowed", cause, parts, ((course, connections),))

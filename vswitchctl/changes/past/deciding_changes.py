@@ -59,7 +59,7 @@ class DecidingChanges:
         entities = topology_change_set(old.topology, new.topology).entities
         needed = {(key, name): value for key in _ORDER for name, value in entities.get(key, {}).items()}
         nics = tuple(dict.fromkeys((*old.nics, *new.nics)))
-        # An object cannot go before its users, nor come back after them, so both directions are tried.
+        # An object must be removed after the objects that name it, but added before them, so try both orders.
         for key in (*needed, *reversed(needed)):
             if key not in needed or len(needed) == 1 or self._trials >= MAX_TRIALS:
                 continue

@@ -49,7 +49,7 @@ def _is_taken(topology: Topology, network: str, address: str) -> bool:
 
 
 def _choose_entry(topology: Topology, end: str, interface: JoinedInterface) -> str:
-    """Return the NIC's present entry, or the shortest new one that leaves the VM's other NICs alone."""
+    """Return the NIC's present entry, or the shortest new entry that spares the VM's other NICs."""
     name = interface.held_name
     mac = topology.endpoint_mac(end)
     macs = [topology.endpoint_mac(nic) for nic in named_ends(topology, f"{interface.network}/{name}")]

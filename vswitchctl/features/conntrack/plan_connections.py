@@ -261,7 +261,7 @@ class Verdicts:
 
 
 def _is_plain_outbound_udp(entry: Connection) -> bool:
-    """Check whether the loss of an entry is no worse than the timeout that UDP behind NAT must expect."""
+    """Check whether losing an entry equals the timeout that UDP behind NAT must expect anyway."""
     keeps_port = entry.original.source_port == entry.reply.destination_port
     return entry.protocol == "udp" and entry.translated == ("src",) and keeps_port and not entry.has_helper
 

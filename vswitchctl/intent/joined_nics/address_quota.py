@@ -40,7 +40,7 @@ class AddressQuota:
         """Count the addresses of a NIC and return '', or return why the NIC may not have them.
 
         An address that any host already uses is always allowed. An address that another host uses as well,
-        as during a migration, does not count against the quota, nor does one that is assigned by name.
+        as during a migration, does not count against the quota, nor does an address assigned by name.
         """
         here = self._used_here[network_name]
         exempt = self._exempt[network_name]

@@ -245,7 +245,7 @@ class _AddressUse:
         return True
 
     def _is_given_away(self, network: str, address: str) -> bool:
-        """Check whether a NIC has an address automatically, and is not about to return to another one."""
+        """Check whether a NIC has an address automatically, and will not return to its former address."""
         mac = self._automatic.get((network, strip_prefix_length(address)))
         if mac is None:
             return False

@@ -77,7 +77,7 @@ class RuleHits(View):
         default_factory=dict,
         description=(
             "For each host that has flows of the rule, the time since which they have counted. `packets` can "
-            "include earlier hits, such as those of a VM that was stopped in between."
+            "include earlier hits, for example from a VM that was stopped in between."
         ),
     )
     missing_hosts: tuple[str, ...] = Field((), description="The hosts whose hits are unknown.")

@@ -293,7 +293,7 @@ class TraceView(View):
     history: TraceHistory | None = Field(
         None,
         description=(
-            "What the earlier generations did with the packet. Null unless the topology blocks an ordinary "
+            "The fate of the packet in the earlier generations. Null unless the topology blocks an ordinary "
             "first packet or its reply, and has earlier generations. Always null for a tenant."
         ),
     )

@@ -140,8 +140,8 @@ def describe_mtu_problem(
 ) -> tuple[str, str] | None:
     """Return a message and a remedy if the MTU of a VM's NIC is too large, or else None.
 
-    `xml_mtu` is 0 if the NIC's XML sets no MTU, and None if the NIC is unknown. `mtus` are those of the
-    networks.
+    `xml_mtu` is 0 if the NIC's XML sets no MTU, and None if the NIC is unknown. `mtus` has the MTU of
+    each network.
     """
     node_name, name = split_end(end)
     node = topology.nodes[node_name]
