@@ -1,4 +1,4 @@
-"""Select the traffic from the outside that gives somebody new access.
+"""Select the traffic from the outside that a change really opens.
 
 A comparison also finds gains that open nothing. A renamed object gains what it has lost under its former
 name, and the addresses of a removed subnet become outside addresses, which gain what all others have.
