@@ -53,7 +53,8 @@ def assert_all_works(traffic: Traffic) -> None:
 
 class TestTwoHosts:
     @pytest.fixture(scope="class")
-    def shared_lab(self, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DetourSite]:
+    @classmethod
+    def shared_lab(cls, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DetourSite]:
         with DetourSite(tmp_path_factory.mktemp("two"), host_count=2).running() as lab:
             lab.connect_router()
             yield lab
