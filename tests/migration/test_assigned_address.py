@@ -112,6 +112,8 @@ def test_a_vm_with_its_own_address_is_told_the_command_that_keeps_it(site: Guest
     site.run("hv1", "vswitchctl", "vm", "address", "moving", "named/shop", "auto")
     present = nic_on(site, "hv1")["addresses"]
     assert present == ["10.5.0.77/24"], "a VM without an entry keeps its address"
+    planned = site.on("hv1", *taking, "--dry-run")
+    assert (planned.returncode, "renumbers shop from 10.5.0.77" in planned.stdout) == (2, True)
     refused = site.on("hv1", *taking)
     assert "renumbers shop from 10.5.0.77" in refused.stdout
     assert "add --yes" in refused.stderr

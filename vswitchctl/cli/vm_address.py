@@ -54,7 +54,7 @@ def choose_address(
     gets a new one, so the command asks for confirmation first.
     """
     choice = _parse_choice(vm, addresses)
-    with context.apply_client(ctx) as client:
+    with context.client(ctx) as client:
         _, stored = read_current(client, topology)
         changed = choice.change_set(stored.topology).applied(stored.topology)
         document = stored.model_copy(update={"topology": changed})
