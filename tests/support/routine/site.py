@@ -71,12 +71,13 @@ class Site:
     def migrate_guest(self, target: str) -> None:
         """Migrate the VM, and judge its streams before the announcement of a change can excuse a loss."""
         self.journal.note(f"  the VM moves from {self.guest.host} to {target}")
+        streams = {path: stream for path, stream in self.streams.items() if path.server == GUEST}
+        for stream in streams.values():
+            stream.packets.start_again()
         downtime = self.guest.migrate(target)
         self.journal.count("migrations", "of the VM")
         ended_at = time.monotonic()
-        for path, stream in self.streams.items():
-            if path.server != GUEST:
-                continue
+        for path, stream in streams.items():
             until(partial(stream.has_answer_since, ended_at), f"the packets {path} arrive", RECOVERY_SECONDS)
             gap = stream.take_longest_gap()
             self.journal.note(f"  {path} has lost {gap:.1f} s in a downtime of {downtime:.1f} s")

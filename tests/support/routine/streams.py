@@ -128,18 +128,26 @@ class Pings:
     def __init__(self, client_namespace: File, address: str) -> None:
         self._client = icmp_socket(client_namespace)
         self._address = address
-        self._identifier = next(_PING_IDENTIFIERS)
+        self._identifiers = [next(_PING_IDENTIFIERS)]
         self._sequence_numbers = cycle(range(1 << 16))
         self._moments: dict[int, float] = {}
 
     def send(self, moment: float) -> None:
         sequence = next(self._sequence_numbers)
         self._moments[sequence] = moment
-        send_echo(self._client, self._address, self._identifier, sequence)
+        send_echo(self._client, self._address, self._identifiers[-1], sequence)
+
+    def start_again(self) -> None:
+        """Take an identifier for which no host has a conntrack entry from an earlier stay of the VM.
+
+        The userspace datapath of Open vSwitch 3.1.0 cannot translate a ping while its entry has expired but
+        is not yet removed, because the reverse entry still counts (conn_expired in lib/conntrack.c).
+        """
+        self._identifiers.append(next(_PING_IDENTIFIERS))
 
     def answers(self) -> Iterator[float]:
         for identifier, sequence in echo_replies(self._client):
-            if identifier == self._identifier:
+            if identifier in self._identifiers:
                 yield self._moments[sequence]
 
     def close(self) -> None:
