@@ -35,6 +35,8 @@ ovs-vswitchd --detach --no-chdir --pidfile --log-file -vconsole:off unix:{_RUN}/
 ip link add trunk type veth peer name trunk-far
 ip link set trunk-far master {SWITCH} up
 ip link set trunk up
+# Hosts on the kernel datapath leave checksums to the NIC, and this userspace switch would not complete them.
+ethtool -K trunk-far tx off >/dev/null
 ovs-vsctl --db=unix:db.sock add-br outside -- set bridge outside datapath_type=netdev
 ovs-vsctl --db=unix:db.sock add-port outside trunk
 """
