@@ -91,6 +91,14 @@ class TestTwoHosts:
         with lab.dropping("iifname trunk-far", table="router"), dead_port(lab, "hv2"):
             assert_failures_stay(lab)
 
+    def test_a_flapping_uplink_is_the_only_problem_of_its_gateways(self, lab: DetourSite) -> None:
+        for _ in range(3):
+            wait_for_failures(lab)
+            lab.site.run("ip", "link", "set", "uplink2-0", "down")
+            wait_for_failures(lab, whole_uplink("hv2"))
+            lab.site.run("ip", "link", "set", "uplink2-0", "up")
+        lab.wait_for_problem("is flapping", "stays out of use for another")
+
     def test_a_dead_router_or_peer_moves_nothing(self, lab: DetourSite) -> None:
         with lab.dropping("iifname trunk-far"):
             lab.wait_for_problem("next hop")

@@ -16,6 +16,7 @@ from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.gateways import UplinkElection
+from vswitchctl.model.state.link_verdicts import Symptom
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
@@ -139,9 +140,14 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
     heard = seat.heard(snapshot)
     is_active = seat.is_active(network, snapshot)
     view = partial(_view(topology, gateway), severity=Health.DOWN)
+    is_usable = seat.is_usable(snapshot, network)
+    if not is_usable and seat.uplink.device_port in snapshot.verdicts.ports_with(Symptom.FLAPPING):
+        # The check of links reports the flapping, and the uplink works at present.
+        reason = f"host {local.host} is a standby host of network {network} while its uplink is out of use"
+        return view(severity=Health.OK, reason=reason)
     lacks_vlan = network in reach.isolated and network in reach.lost
     has_other_uplink = any(peer.host == local.host for peer in gateway.peers)
-    if (not seat.is_usable(snapshot, network) or lacks_vlan) and not has_other_uplink:
+    if (not is_usable or lacks_vlan) and not has_other_uplink:
         return view(
             reason=f"host {local.host} cannot run gateway {gateway.address}, because its uplink does not "
             f"reach network {network}",
