@@ -82,7 +82,10 @@ def assert_lists_succeed(site: NatSite) -> None:
     assert [name for name, host in hosts(site).items() if host["absent"]] == ["hv3"]
     assert [host["name"] for host in read(site, "cluster", "status")["hosts"] if host["absent"]] == ["hv3"]
     assert not site.succeeds("hv1", "vswitchctl", "cluster", "status", "--wait", "--timeout", "1")
-    assert "lost redundancy" not in site.run("hv1", "vswitchctl", "doctor")
+    doctor = site.run("hv1", "vswitchctl", "doctor")
+    assert "lost redundancy" not in doctor and "db leave" not in doctor
+    assert "member-unreachable" not in site.output("hv1", "vswitchctl", "warning", "list")
+    assert "Changes wait" not in site.run("hv1", "vswitchctl", "status")
     assert read(site, "status")["topologies_in_sync"] == 1
     assert {network["status"] for network in read(site, "show", "networks")} == {"in-sync"}
 

@@ -189,7 +189,8 @@ class Host:
 
     def doctor(self) -> tuple[FindingView, ...]:
         """Run the diagnostic checks of this host. A check that cannot run is reported as a problem."""
-        return self._doctor.diagnose(self.health.faults(), (detect() for detect in self.fault_detectors))
+        findings = self._doctor.diagnose(self.health.faults(), (detect() for detect in self.fault_detectors))
+        return tuple(finding for finding in findings if not self.maintenance.explains(finding))
 
     def find_errors(self, parts: Sequence[Fault], detections: Iterable[Detection]) -> list[FindingView]:
         """Return the errors that `doctor` would report, without its slow search for warnings."""

@@ -20,7 +20,7 @@ from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.cluster.database.named_hosts import read_named_hosts
 from vswitchctl.diagnostics.doctor.hosts import compare_hosts
 from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status, weigh_status
-from vswitchctl.diagnostics.doctor.site_warnings import is_planned, with_warnings
+from vswitchctl.diagnostics.doctor.site_warnings import with_warnings
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.other_hosts import missing_host
@@ -252,12 +252,11 @@ def _collect_status(
     absent = {name for name, reply in part_replies.items() if isinstance(reply.exception(), PlannedAbsence)}
     silent_topologies = _silent_topologies(scope, parts, {host.name, *absent})
     status = site_status(health, topologies, parts, findings, silent_topologies)
-    in_maintenance = host.maintenance.hosts() & covered_hosts
-    findings = [found for found in findings if not is_planned(found, scope.stored_hosts, in_maintenance)]
     if subject is not None:
         findings = [found for found in findings if subject.is_warned(found)]
     status = with_warnings(status, findings, host.store.acceptances())
-    return excuse_absences(status, in_maintenance, intent), health
+    in_maintenance = host.maintenance.hosts() & covered_hosts
+    return excuse_absences(status, in_maintenance, intent, awaited=in_maintenance - absent), health
 
 
 def _stopped_hosts(health: Iterable[HealthView]) -> set[str]:

@@ -14,8 +14,13 @@ from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED
 from vswitchctl.topology.similar_names import list_some
 
 
-def excuse_absences(status: StatusView, maintenance: Collection[str], intent: Intent) -> StatusView:
-    """List the hosts in maintenance. An absence stays a problem if other hosts lose traffic through it."""
+def excuse_absences(
+    status: StatusView, maintenance: Collection[str], intent: Intent, awaited: Collection[str] = ()
+) -> StatusView:
+    """List the hosts in maintenance. An absence stays a problem if other hosts lose traffic through it.
+
+    `awaited` names the hosts that are not known to be safely off, so that changes wait for them.
+    """
     problems = {problem.cause: problem for problem in status.problems}
     excused = set[str]()
     hosts = []
@@ -28,6 +33,8 @@ def excuse_absences(status: StatusView, maintenance: Collection[str], intent: In
         reason = f"host {host} does not reply" if is_absent else f"host {host} is running"
         if offline:
             reason += f", and has these VMs and namespaces: {list_some(offline)}"
+        if is_absent and host in awaited:
+            reason += ". Changes wait for it, because it was not reported safe to switch off"
         hosts.append(HostInMaintenance(name=host, reachable=not is_absent, reason=reason))
     remaining = tuple(problem for problem in status.problems if problem.cause not in excused)
     return status.model_copy(

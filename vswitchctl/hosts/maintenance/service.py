@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.diagnostics.doctor.site_warnings import is_planned
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.lan.handover import is_back_in_service, remaining_gateways, wait_for_handover
@@ -18,6 +19,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, nodes_at
 from vswitchctl.model.topology import Namespace, Tun
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.maintenance import Dependency, MaintenanceView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
@@ -56,6 +58,15 @@ class Maintenance(Worker):
     def hosts(self) -> frozenset[str]:
         """Return the hosts that are in maintenance."""
         return self._store.maintenance()
+
+    def explains(self, finding: FindingView) -> bool:
+        """Check whether a result of `doctor` only misses members that are in maintenance."""
+        if not finding.members:
+            return False
+        try:
+            return is_planned(finding, self._peers.registered(), self.hosts())
+        except Unreachable:
+            return False
 
     def is_member(self) -> bool:
         """Check whether this host stores the database of a cluster."""

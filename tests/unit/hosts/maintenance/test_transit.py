@@ -61,6 +61,8 @@ def test_an_absence_stays_a_problem_if_others_need_the_host(
     status = excuse_absences(StatusView(healthy=False, problems=(absent,)), {"hv3"}, {"t": stored})
     assert status.healthy == (not expected)
     assert status.maintenance[0].reason == "host hv3 does not reply, and has these VMs and namespaces: c"
+    unsafe = excuse_absences(StatusView(healthy=False, problems=(absent,)), {"hv3"}, {"t": stored}, {"hv3"})
+    assert "Changes wait for it" in unsafe.maintenance[0].reason
 
 
 def with_lan(*hosts: str) -> str:
