@@ -6,12 +6,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from vswitchctl.model.state.dns_rules import name_number
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.dhcp import domain_of
 from vswitchctl.topology.queries.dns_names import names_by_acl, resolves_names
-from vswitchctl.topology.queries.dns_records import find_covering, record_names
+from vswitchctl.topology.queries.dns_records import find_covering, name_scopes, record_names
 
 MAX_NAMES: Final = 500
 """The ACLs of one interface may list this many names.
@@ -62,17 +63,35 @@ def check_name_user(subject: Subject, network_name: str, acls: Sequence[str], pa
 
 def _check_records(subject: Subject, network: str, acl: str, path: Path) -> Iterator[Issue]:
     """Refuse a name that a record answers, because the rule opens only the addresses of forwarded lookups."""
-    records = record_names(subject.topology)[network]
-    for name in names_by_acl(subject.topology)[acl] if records else ():
+    overlap = next(_list_overlaps(subject.topology, network, acl), None)
+    if overlap:
+        name, record = overlap
+        yield Issue(
+            path,
+            f"ACL '{acl}' allows the name {name}, but network '{network}' resolves it with the record "
+            f"{record}, and a rule with 'dns' reaches only the outside",
+            "remove the record, or name the peer with 'interface' or by its address",
+        )
+
+
+def _list_overlaps(topology: Topology, network: str, acl: str) -> Iterator[tuple[str, str]]:
+    """Yield the names of an ACL, each with a record that answers for all of it or for a part of it."""
+    records = record_names(topology)[network]
+    if not records:
+        return
+    names = names_by_acl(topology)[acl]
+    for name in names:
         record = find_covering(name, records)
         if record:
-            yield Issue(
-                path,
-                f"ACL '{acl}' allows the name {name}, but network '{network}' resolves it with the record "
-                f"{record}, and a rule with 'dns' reaches only the outside",
-                "remove the record, or name the peer with 'interface' or by its address",
-            )
-            return
+            yield name, record
+    # The names in the networks' domains are never forwarded, so a record there takes nothing from a rule.
+    domains = (domain_of(other, topology.networks[other]) for other in name_scopes(topology)[network])
+    local_names = {prefix + domain for domain in domains for prefix in ("", "*.")}
+    listed = set(names)
+    for record in sorted(records):
+        name = find_covering(record, listed)
+        if name and not find_covering(record, local_names):
+            yield name, record
 
 
 def check_name_numbers(subject: Subject) -> Iterator[Issue]:

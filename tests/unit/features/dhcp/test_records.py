@@ -74,11 +74,22 @@ def service(records: str, **joined: str) -> ServiceSpec:
         ("{api: apart/vm1}", "same tenant and router"),
         ("{deb.example.org: 10.1.0.5}", "network 'db' resolves it with the record deb.example.org"),
         ('{"*.example.net": 10.1.0.5}', "allows the name *.cdn.example.net"),
+        ('{"*.example.org": 10.1.0.5}', "allows the name deb.example.org"),
+        ('{"*.cdn.example.net": 10.1.0.5}', "allows the name *.cdn.example.net"),
+        ("{a.b.cdn.example.net: 10.1.0.5}", "with the record a.b.cdn.example.net"),
+        ('{"*.eu.cdn.example.net": 10.1.0.5}', "with the record *.eu.cdn.example.net"),
     ],
 )
 def test_a_bad_record_is_refused(records: str, words: str) -> None:
     (error,) = load_text(SITE.replace("RECORDS", records)).errors
     assert words in str(error)
+
+
+@pytest.mark.parametrize("name", ["cdn.example.net", "*.deb.example.org", "a.deb.example.org", "api"])
+def test_a_record_may_have_a_name_that_no_rule_opens(name: str) -> None:
+    """The rule covers the network's domain, whose names are never forwarded."""
+    text = SITE.replace("[deb.example.org,", '[deb.example.org, "*.internal",')
+    assert not load_text(text.replace("RECORDS", f'{{"{name}": 10.1.0.5}}')).errors
 
 
 def test_a_record_needs_hosts_that_can_read_it() -> None:
