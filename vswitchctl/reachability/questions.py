@@ -12,7 +12,7 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.topology import Topology
-from vswitchctl.reachability.addresses import EVERY_ADDRESS, ROUTABLE, single_addresses
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, ROUTABLE, parse_address, single_addresses
 from vswitchctl.reachability.attachments import attachment_of
 from vswitchctl.reachability.boxes import Box, subtract
 from vswitchctl.reachability.connections import Checkpoint, Course, find_drops, usable_courses
@@ -28,6 +28,7 @@ from vswitchctl.reachability.services import ALL_ICMP, PINGS, services
 from vswitchctl.reachability.stations import Station, declared_addresses
 from vswitchctl.reachability.ways import Way
 from vswitchctl.reachability.work import Work
+from vswitchctl.topology.queries.assigned_addresses import list_vacant
 
 Verdict = Literal["allowed", "undecided", "one-way", "blocked"]
 
@@ -94,6 +95,9 @@ def ask(topology: Topology, question: Question, work: Work) -> Answer:
         return Answer(
             "undecided", Cause("the address belongs to a router, whose own replies are not modelled")
         )
+    absent = _find_absent_vm(topology, question)
+    if absent:
+        return Answer("undecided", Cause(f"the address is assigned to VM {absent}, which lacks it now"))
     senders = list(_list_sides(site, question.sender, question.is_direct))
     # NAT can lead the packets for an address to any station.
     is_to_address = question.receiver.kind == "address"
@@ -111,6 +115,18 @@ def ask(topology: Topology, question: Question, work: Work) -> Answer:
     if not answers and _may_be_for_exit_host(topology, question):
         return Answer("undecided", Cause("an exit host forwards that port, and the address may be its own"))
     return combined
+
+
+def _find_absent_vm(topology: Topology, question: Question) -> str:
+    """Return the VM to which the address of an end is assigned if no endpoint has that address, or ''."""
+    addresses = Ranges.union(
+        end.address for end in (question.sender, question.receiver) if end.kind == "address"
+    )
+    if addresses:
+        for address, vm in list_vacant(topology, topology.networks):
+            if parse_address(address) in addresses:
+                return vm
+    return ""
 
 
 def _may_be_for_exit_host(topology: Topology, question: Question) -> bool:

@@ -138,6 +138,16 @@ def test_a_joined_vm_is_judged_in_the_subnet_that_its_network_had():
     assert spans(periods(service, "web1", "db", 5432)) == [("allowed", 1, 2)]
 
 
+@pytest.mark.parametrize("ends", [("client", "10.1.0.67"), ("10.1.0.67", "client")])
+def test_the_address_of_an_absent_vm_is_not_judged(ends):
+    assigned = edited_text(("portgroups: {app: {}}", "portgroups: {app: {}}, addresses: {web3: 10.1.0.67}"))
+    (absent,) = periods(history_of(assigned), *ends, 7)
+    assert absent.verdict == "undecided"
+    assert "assigned to VM web/web3" in absent.reason
+    joined = member(3, "web3")._replace(ip="10.1.0.67/24")
+    assert spans(periods(history_of(assigned, nics=[joined]), *ends, 7)) == [("allowed", 1, 1)]
+
+
 def test_a_search_that_reaches_the_work_limit_says_where_it_has_stopped(monkeypatch):
     service = history_of(*[NAMED, CLOSED] * 10, nics=[WEB1])
     monkeypatch.setattr(work, "MAX_STEPS", 500)
@@ -151,6 +161,7 @@ def test_a_search_that_reaches_the_work_limit_says_where_it_has_stopped(monkeypa
     ("query", "error", "text"),
     [
         (TrafficQuery("clinet", "db"), NotFound, "did you mean 'client'"),
+        (TrafficQuery("outside", "web/web1"), NotFound, "cannot judge a VM while it is absent"),
         (TrafficQuery("db", "db"), UserError, "are the same"),
         (TrafficQuery("db", "224.0.0.1"), UserError, "not a routable unicast address"),
         (TrafficQuery("10.1.0.9", "2001:db8::1"), UserError, "no common IP version"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from itertools import islice
+from typing import Final
 
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.past.ends import Traffic, parse_end
@@ -24,6 +25,8 @@ from vswitchctl.reachability.services import OF_VERSION, PINGS, connection_reque
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.similar_names import suggest_name
+
+_ABSENT_VMS: Final = "The history has no record of joined VMs, so it cannot judge a VM while it is absent"
 
 
 class HistoryService:
@@ -78,8 +81,11 @@ class HistoryService:
         horizon = search.horizon()
         for end in (traffic.sender, traffic.receiver):
             if end.name and end.name not in search.judge.found_names and horizon.complete:
+                reason = f"no stored generation of topology '{name}' has an endpoint '{end.name}'"
+                if present is None or any(network.libvirt for network in present.networks.values()):
+                    reason += f". {_ABSENT_VMS}"
                 raise NotFound(
-                    f"no stored generation of topology '{name}' has an endpoint '{end.name}'",
+                    reason,
                     suggest_name(end.name, _list_endpoint_names(past), "the endpoints are:")
                     or "give an endpoint, an IP address or 'outside'",
                 )

@@ -8,7 +8,9 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.topology.queries.assigned_addresses import list_vacant
 from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
+from vswitchctl.topology.queries.dns_records import name_scopes
 from vswitchctl.topology.queries.endpoint_routes import find_route
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import router_of, routers_of, uplinks_of
@@ -49,6 +51,13 @@ def exits_to_undeclared(source: Sender) -> frozenset[str]:
     nodes = source.topology.nodes.items()
     linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
     return frozenset({*uplinks_of(source.topology, source.network), *linux})
+
+
+def describe_absent_holder(source: Sender, address: str) -> str:
+    """Name the absent VM that has an address, if the sender may know that VM's name. Otherwise, return ''."""
+    networks = name_scopes(source.topology).get(source.network, ())
+    vm = dict(list_vacant(source.topology, networks)).get(address) if address else None
+    return f"address {address} is assigned to VM {vm}, which has not joined its network" if vm else ""
 
 
 def next_mac(source: Sender, address: str, to: Sender | None) -> str:
@@ -140,8 +149,10 @@ def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
             ),
         )
     if not exits_to_undeclared(source):
+        reason = f"no declared endpoint in network {source.network} has the address {address}"
+        absent = describe_absent_holder(source, address)
         raise UserError(
-            f"no declared endpoint in network {source.network} has the address {address}",
+            f"{reason}; {absent}" if absent else reason,
             "specify the destination MAC address with --packet dl_dst=MAC",
         )
     return UNDECLARED_HOST_MAC

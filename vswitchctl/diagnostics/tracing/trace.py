@@ -36,6 +36,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.first_hop import (
     UNDECLARED_HOST_MAC,
+    describe_absent_holder,
     exits_to_undeclared,
     group_mac,
     next_mac,
@@ -182,8 +183,7 @@ class TraceService:
         for service in _traced_services():
             if forth.verdict == "delivered" and forth.reached == (service.endpoint(source.network),):
                 return _trace_service_reply(service, hosts, packet, source, destination_name, forth, walk)
-        if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED_HOST_MAC:
-            forth = _describe_undeclared_destination(forth, source, destination_name)
+        forth = _describe_undeclared_destination(forth, packet, source, destination_name)
         is_unnamed_unicast = goal.anything and not is_group
         if is_unnamed_unicast or goal.floating or _endpoint_across_router(walk, source, destination_name):
             # The request did not identify the receiver, so take it from the trace.
@@ -283,17 +283,21 @@ def _trace_service_reply(
     return _with_reply(source, to, forth, reply)
 
 
-def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -> Way:
-    """Adjust the text of a trace result for a destination address that is not in the topology.
+def _describe_undeclared_destination(forth: Way, packet: Packet, source: Sender, address: str) -> Way:
+    """Adjust the text of a trace result if no endpoint has the destination address.
 
-    The trace cannot know whether a device has that address. The new text therefore says only where the packet
-    leaves the topology.
+    The trace cannot know whether a device on the sender's LAN has that address. The new text then says only
+    where the packet leaves the topology.
     """
+    absent = describe_absent_holder(source, address_of(address))
+    if forth.verdict != "delivered" or packet.fields.get("dl_dst") != UNDECLARED_HOST_MAC:
+        return forth.model_copy(update={"sentence": f"{forth.sentence}; {absent}"}) if absent else forth
     exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
-    sentence = (
-        f"the packet from {source.end} leaves the topology through {exits}; the topology does not declare "
-        f"address {address}, so the trace cannot tell whether a device has that address"
+    reason = absent or (
+        f"the topology does not declare address {address}, so the trace cannot tell whether a device has "
+        "that address"
     )
+    sentence = f"the packet from {source.end} leaves the topology through {exits}; {reason}"
     return forth.model_copy(update={"sentence": sentence, "unresolved": (address,)})
 
 

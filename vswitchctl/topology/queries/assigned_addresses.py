@@ -7,7 +7,7 @@ prefix length.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.assigned_addresses import split_entry
@@ -48,6 +48,19 @@ def assignees(topology: Topology) -> Mapping[tuple[str, str], str]:
             for text in addresses:
                 entries[name, strip_prefix_length(text)] = entry
     return entries
+
+
+def list_vacant(topology: Topology, networks: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield each assigned address that no endpoint in these networks has, with its VM as NETWORK/ENTRY."""
+    if not assignees(topology):
+        return
+    used = set[str]()
+    for interface in topology.endpoints().values():
+        if interface.network in networks:
+            used.update(map(strip_prefix_length, interface.ip))
+    for (network, address), entry in assignees(topology).items():
+        if network in networks and address not in used:
+            yield address, f"{network}/{entry}"
 
 
 def match_entries(entries: Entries, macs: Sequence[str]) -> dict[str, str]:

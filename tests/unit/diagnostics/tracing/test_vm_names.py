@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.samples.named_vms import edited_text, member, named
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.tracing.entry import find_entry, find_sender
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.first_hop import UNDECLARED_HOST_MAC, describe_absent_holder, next_mac
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.trace import _describe_undeclared_destination
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology, link_name
+from vswitchctl.model.views.trace import Way
 from vswitchctl.topology.joined_nics import with_joined_nics
 
 WEB, DB, OTHER = (f"52:54:00:00:00:0{number}" for number in (1, 2, 3))
@@ -79,3 +84,23 @@ def test_a_name_in_two_topologies_is_ambiguous() -> None:
 def test_an_unknown_vm_gets_a_suggestion(text: str) -> None:
     with pytest.raises(NotFound, match="network 'web' has no VM 'web2'; did you mean 'web1'"):
         find_sender(names("site"), text)
+
+
+def test_the_absent_vm_that_has_an_address_is_named() -> None:
+    text = edited_text(
+        ("portgroups: {app: {}}", "portgroups: {app: {}}, addresses: {web3: 10.1.0.67}"),
+        ("lab: {", "lab: {gateway: 10.2.0.1, addresses: {lab1: 10.2.0.67}, "),
+        ("theirs: {", "theirs: {addresses: {secret: 10.3.0.67}, "),
+        ("networks: [web]", "networks: [web, lab]"),
+    )
+    client = Sender(named(text=text), "client:eth0", "br0", 1)
+    with pytest.raises(UserError, match="assigned to VM web/web3"):
+        next_mac(client, "10.1.0.67", None)
+    way = Way(packet="ip", bridge="br0", verdict="delivered", sentence="it leaves", hops=())
+    for address, mac, vm in (("10.1.0.67", UNDECLARED_HOST_MAC, "web/web3"), ("10.2.0.67", WEB, "lab/lab1")):
+        sentence = _describe_undeclared_destination(way, Packet({"dl_dst": mac}), client, address).sentence
+        assert f"assigned to VM {vm}" in sentence
+        assert "does not declare" not in sentence
+    assert not describe_absent_holder(client, "10.3.0.67")
+    joined = named(member(3, "web3")._replace(ip="10.1.0.67/24"), text=text)
+    assert not describe_absent_holder(Sender(joined, "client:eth0", "br0", 1), "10.1.0.67")
