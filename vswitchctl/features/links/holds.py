@@ -187,16 +187,33 @@ def _require_holdable_node(topology: Topology, name: str) -> None:
     names = [
         other for other, node in topology.nodes.items() if type(node) is Bridge or has_own_namespace(node)
     ]
+    uplinks = _list_uplinks(topology, name)
+    uplink_remedy = ""
+    if uplinks:
+        uplink_remedy = (
+            f"to end the wait of an uplink, give 'link up' its name with its bridge: {list_some(uplinks)}"
+        )
     if name not in topology.nodes:
         raise NotFound(
             f"topology '{topology.name}' has no bridge or namespace named '{name}'",
-            suggest_name(name, names, "the names are"),
+            uplink_remedy or suggest_name(name, names, "the names are"),
         )
     if name not in names:
         raise NotFound(
             f"the links of '{name}' cannot be held down, because its kind is '{topology.nodes[name].kind}'",
-            "name two Open vSwitch bridges, or such a bridge and a namespace",
+            uplink_remedy or "name two Open vSwitch bridges, or such a bridge and a namespace",
         )
+
+
+def _list_uplinks(topology: Topology, name: str) -> list[str]:
+    """Return 'UPLINK BRIDGE' for each uplink that has this name, this LAN or this device."""
+    found = []
+    for link in topology.links:
+        for end, bridge in link.ways:
+            node = topology.nodes.get(end)
+            if type(node) is Uplink and name in (end, node.lan, *node.interfaces):
+                found.append(f"{end} {bridge}")
+    return sorted(found)
 
 
 def _find_device_link(topology: Topology, a: str, b: str) -> Hop:

@@ -14,6 +14,8 @@ networks: {lan: {}, other: {}}
 nodes:
   s1: {kind: bridge, network: lan, controller: "unix:/run/app.sock", bridge: br0}
   br0: {kind: bridge}
+  rack: {kind: lan, network: other}
+  wire: {kind: uplink, interface: eno2, lan: rack, bridge: br0}
   plain: {kind: linux-bridge, network: lan, bridge: br0}
   host1: {kind: namespace, bridge: s1, interfaces: {eth0: {network: lan}}}
   two: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan}, eth1: {network: other}}}
@@ -40,6 +42,8 @@ def test_a_link_is_found_in_both_orders(a: str, b: str, link: tuple[str, str]) -
         ("s1", "host1:eth9", 1, "did you mean 'host1:eth0'?"),
         ("host1", "br0", 1, "'host1' is linked to s1"),
         ("plain", "br0", 1, "its kind is 'linux-bridge'"),
+        ("rack", "br0", 1, "with its bridge: wire br0"),
+        ("br0", "eno2", 1, "with its bridge: wire br0"),
         ("two", "br0", 1, "name an interface: two:eth0, two:eth1"),
         ("tagged:eth0", "br0", 1, "it has VLANs"),
         ("s1", "host1", 2, "has the number 2"),
