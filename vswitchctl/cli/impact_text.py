@@ -36,13 +36,15 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
             f"{_join_names(view.replugged)}"
         )
     for bridge in view.bridges:
-        label = f"{bridge.bridge} of {bridge.host}" if bridge.host else bridge.bridge
-        yield f"  the number of flows on bridge {label} goes from {bridge.before} to {bridge.after}"
+        if bridge.before != bridge.after:
+            label = f"{bridge.bridge} of {bridge.host}" if bridge.host else bridge.bridge
+            yield f"  the number of flows on bridge {label} goes from {bridge.before} to {bridge.after}"
     for acl in view.acls:
-        yield (
-            f"  the number of flows of ACL {acl.acl} on each bridge goes from {acl.before} to "
-            f"{acl.after} (the limit is {view.most_flows} flows)"
-        )
+        if acl.before != acl.after:
+            yield (
+                f"  the number of flows of ACL {acl.acl} on each bridge goes from {acl.before} to "
+                f"{acl.after} (the limit is {view.most_flows} flows)"
+            )
 
 
 def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:

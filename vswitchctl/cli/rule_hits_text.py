@@ -36,9 +36,10 @@ def _describe_count(rule: RuleHits) -> str:
     if starts:
         earliest = min(starts.values())
         latest_host = max(starts, key=starts.__getitem__)
-        text += f", counted since {earliest:%Y-%m-%d %H:%M}"
+        # The times come from the present flows, whereas the count includes the packets of deleted flows.
+        text += f", counted since {earliest:%Y-%m-%d %H:%M} or earlier"
         if starts[latest_host] - earliest > SAME_START:
-            text += f", but on host {latest_host} only since {starts[latest_host]:%Y-%m-%d %H:%M}"
+            text += f", but on host {latest_host} perhaps only since {starts[latest_host]:%Y-%m-%d %H:%M}"
     elif not rule.missing_hosts:
         text += ", and it does not count now, because no running endpoint has its ACL or is its peer"
     if rule.missing_hosts:

@@ -31,5 +31,8 @@ KNOWN_KEYS: Final = {
 }
 """The keys of each kind of object that are modelled, or that neither allow nor block traffic."""
 
+KNOWN_INNER_KEYS: Final = ("dhcp.records.",)
+"""The beginnings of the keys that neither allow nor block traffic, although the key around them may."""
+
 UNKNOWN_NEIGHBOURS: Final = frozenset({"uplink", "lan"})
 """The file does not say which systems are behind these objects."""

@@ -114,7 +114,6 @@ def test_the_view_names_rules_and_lines_before_and_after() -> None:
         ),
         "  the change will disconnect or modify the devices or ports of these objects: links/x",
         "  the number of flows on bridge br goes from 2 to 0",
-        "  the number of flows on bridge other goes from 0 to 0",
         "  the number of flows of ACL web on each bridge goes from 4 to 2 (the limit is 10000 flows)",
     ]
 

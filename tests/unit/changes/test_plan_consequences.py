@@ -87,8 +87,9 @@ def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> 
             "are lost. "
             "A DHCP client in the namespace keeps its old lease for at most 60 minutes."
         ),
-        f"address of vm1: 10.1.0.50/24 -> {member.ip}. A running VM will lose connectivity on this "
-        "interface until the VM renews its DHCP lease. The VM renews its lease within 60 minutes.",
+        f"address of vm1: 10.1.0.50/24 -> {member.ip}. Unless it already uses the new address, a running VM "
+        "will lose connectivity on this interface until it renews its DHCP lease, which it does within 60 "
+        "minutes.",
     ]
     *lines, last = traffic(new, old)
     assert last.endswith("these changes were not fully compared: gateway of network lan")

@@ -29,6 +29,7 @@ def printed(*edits):
         ("interface: eno1", "interface: eno2", "uplink up"),
         ("via: 198.51.100.1", "via: 198.51.100.7", "via of route 0.0.0.0/0 of edge"),
         ("dhcp: true", "dhcp: {default_route: false}", "dhcp of network lan"),
+        ("dhcp: true", "dhcp: {default_route: false, records: {api: 10.1.0.9}}", "dhcp of network lan"),
         ("gateway: 10.1.0.1,", "gateway: 10.1.0.2, mtu: 1400,", "gateway, mtu of network lan"),
     ],
 )
@@ -40,6 +41,13 @@ def test_a_change_that_is_not_modelled_is_named(old, new, named):
     assert "same traffic" not in lines[0]
 
 
-@pytest.mark.parametrize("edit", [("1gbit", "2gbit"), ("[5432]", "[5432], log: true")])
+@pytest.mark.parametrize(
+    "edit",
+    [
+        ("1gbit", "2gbit"),
+        ("[5432]", "[5432], log: true"),
+        ("dhcp: true", "dhcp: {records: {git.example.org: 10.1.0.9}}"),
+    ],
+)
 def test_a_change_that_allows_and_blocks_nothing_keeps_the_same_traffic(edit):
     assert printed(edit) == ["Impact on traffic: the same traffic is allowed as before."]

@@ -156,21 +156,9 @@ def _vm_consequence(old: Interface, new: Interface, lease_time: str) -> str:
     if set(new.ip) < set(old.ip):
         return "The VM can no longer use the removed address."
     is_cut_off = old.ip and set(old.ip).isdisjoint(new.ip) and new.port_security
+    effect = "will lose connectivity on this interface" if is_cut_off else "will not use it"
+    end = "you configure the new address in the VM"
     if lease_time:
-        if is_cut_off:
-            return (
-                "A running VM will lose connectivity on this interface until the VM renews its DHCP lease. "
-                f"The VM renews its lease within {lease_time}."
-            )
-        return (
-            "If the VM is running, it does not use the new address until it renews its DHCP lease. The VM "
-            f"renews its lease within {lease_time}."
-        )
-    if is_cut_off:
-        return (
-            "A running VM will lose connectivity on this interface until you configure the new address in "
-            "the VM."
-        )
-    return (
-        "If the VM is running, it does not use the new address until you configure the new address in the VM."
-    )
+        end = f"it renews its DHCP lease, which it does within {lease_time}"
+    # The guest may have the address as a static one, or from a lease that it got before an earlier change.
+    return f"Unless it already uses the new address, a running VM {effect} until {end}."

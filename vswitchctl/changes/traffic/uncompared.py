@@ -10,7 +10,7 @@ from vswitchctl.model.document.links import link_name
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
-from vswitchctl.reachability.known_keys import KNOWN_KEYS, UNKNOWN_NEIGHBOURS
+from vswitchctl.reachability.known_keys import KNOWN_INNER_KEYS, KNOWN_KEYS, UNKNOWN_NEIGHBOURS
 from vswitchctl.topology.queries.emulated_links import links_with_total_loss
 
 
@@ -21,7 +21,8 @@ def list_uncompared(changes: Iterable[DeclaredChange], old: Topology, new: Topol
     for change in changes:
         if change.cosmetic:
             continue
-        keys = [field.key.partition(".")[0] for field in change.fields]
+        fields = (field for field in change.fields if not field.key.startswith(KNOWN_INNER_KEYS))
+        keys = [field.key.partition(".")[0] for field in fields]
         is_route_of_node = change.kind == "route" and not Section.ROUTERS.has(change.entity)
         is_new_nic = change.action == "add" and change.kind in ("interface", "port group")
         # The file does not say what a further network of an exit host contains.

@@ -38,7 +38,7 @@ class NamespaceObserver:
         for name in self._find_empty([name for name in joined if identify(name) in of_programs]):
             reason = (
                 f"no process runs in the external namespace {name} on host {snapshot.host}, so its program "
-                "has ended, or has restarted in a new namespace"
+                "has ended, or has restarted in a new namespace. The empty namespace may still reply to pings"
             )
             commands = f"ip netns delete {name}; ip netns attach {name} PID"
             fault = _fault(snapshot.host, name, joined[name].owner, reason, commands)

@@ -61,6 +61,7 @@ def test_the_hits_of_the_hosts_are_added_and_each_gap_is_named():
     merged = merge_rule_hits([hits("hv1", 3, start)], [[hits("hv2", 4, rebooted)], []])
     _, [(text, _)] = rule_hit_lines(merged, verbose=False)
     assert text == (
-        f"  db #2 (allow tcp 873): 7 packets, counted since {start.astimezone():%Y-%m-%d %H:%M}, but on host "
-        f"hv2 only since {rebooted.astimezone():%Y-%m-%d %H:%M}; the hits on hv3 are unknown"
+        f"  db #2 (allow tcp 873): 7 packets, counted since {start.astimezone():%Y-%m-%d %H:%M} or earlier, "
+        f"but on host hv2 perhaps only since {rebooted.astimezone():%Y-%m-%d %H:%M}; the hits on hv3 are "
+        "unknown"
     )
