@@ -67,22 +67,29 @@ def without_queue(lab: DetourSite, devices: list[str]) -> Iterator[None]:
             lab.run("hv1", "tc", "qdisc", "del", "dev", device, "root")
 
 
-def uplink_faults(lab: DetourSite, chance: random.Random) -> Iterator[Fault]:
-    def choose() -> tuple[str, str, tuple[str, str]]:
-        number = chance.randint(1, 3)
-        return f"hv{number}", f"uplink{number}-0", (f"br-{number}", f"rack-br-{number}")
+def choose_uplink(chance: random.Random) -> tuple[str, str, tuple[str, str]]:
+    number = chance.randint(1, 3)
+    return f"hv{number}", f"uplink{number}-0", (f"br-{number}", f"rack-br-{number}")
 
+
+def carrier_faults(lab: DetourSite, chance: random.Random) -> Iterator[Fault]:
     for flaps in (0, 2):
-        host, port, link = choose()
+        host, port, link = choose_uplink(chance)
         words = (f"host {host} has no carrier",)
         yield Fault(f"{host} loses its carrier", partial(unplugged, lab, port), words, link, FAST, flaps)
+
+
+def silent_port_faults(lab: DetourSite, chance: random.Random) -> Iterator[Fault]:
     for direction, keys in DIRECTIONS.items():
-        host, port, link = choose()
+        host, port, link = choose_uplink(chance)
         inject = partial(lab.dropping, *(f"{key} {port}" for key in keys))
         words = (f"host {host} has a carrier but gets no reply", "takes a detour")
         yield Fault(f"the uplink of {host} drops frames ({direction})", inject, words, link)
+
+
+def vlan_faults(lab: DetourSite, chance: random.Random) -> Iterator[Fault]:
     for network, vlan in VLANS.items():
-        host, port, link = choose()
+        host, port, link = choose_uplink(chance)
         direction = chance.choice(sorted(DIRECTIONS))
         inject = partial(lab.dropping, *(f"{key} {port} vlan id {vlan}" for key in DIRECTIONS[direction]))
         words = (f"VLAN {vlan}", f"between host {host} and the other hosts", "takes a detour")
@@ -146,14 +153,19 @@ def check_detour(lab: DetourSite, traffic: Traffic, fault: Fault, chance: random
         traffic.measure_outage(time.monotonic(), fault.limit)
 
 
-def test_traffic_gets_around_every_fault(lab: DetourSite, pytestconfig: pytest.Config) -> None:
+def test_traffic_gets_around_every_fault(lab: DetourSite, pytestconfig: pytest.Config, datapath: str) -> None:
+    """User Mode Linux is slow, so without --soak, the kernel datapath gets one fault of each kind."""
+    is_short = datapath == "system" and not pytestconfig.option.soak
     for seed in chosen_seeds(pytestconfig):
-        run_faults(lab, seed)
+        run_faults(lab, seed, is_short)
 
 
-def run_faults(lab: DetourSite, seed: int) -> None:
+def run_faults(lab: DetourSite, seed: int, is_short: bool) -> None:
     chance = random.Random(seed)
-    faults = [*uplink_faults(lab, chance), *tunnel_faults(lab, chance), *link_faults(lab, chance)]
+    faults: list[Fault] = []
+    for list_faults in (carrier_faults, silent_port_faults, vlan_faults, tunnel_faults, link_faults):
+        of_kind = list(list_faults(lab, chance))
+        faults += [chance.choice(of_kind)] if is_short else of_kind
     chance.shuffle(faults)
     with lab.traffic() as traffic:
         wait_until_all_is_well(lab, traffic)
