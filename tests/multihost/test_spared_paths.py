@@ -143,16 +143,6 @@ def test_a_flapping_uplink_is_used_as_the_last_path(lab):
     wait_until_healthy(lab)
 
 
-def test_restarts_of_the_switch_at_the_other_end_are_not_flaps(lab):
-    for _ in range(3):
-        lab.ok("fail", "ovs", "hv3")
-        until(lambda: has_outage(lab, "tunnel"), "the failure is seen")
-        lab.ok("heal")
-        until(lambda: not has_outage(lab, "tunnel"), "the recovery is seen")
-    assert flapping_problem(lab) is None
-    wait_for_relay(lab, "hv1")
-
-
 def maintain(lab, host, *options):
     return json.loads(lab.on("hv2", "vswitchctl", "cluster", "maintenance", host, "--json", *options).stdout)
 
@@ -188,3 +178,15 @@ def test_the_relay_stays_while_the_relayed_host_cannot_follow(lab):
     lab.ok("heal")
     wait_for_relay(lab, "hv2")
     maintain(lab, "hv1", "--end")
+
+
+def test_restarts_of_the_switch_at_the_other_end_are_not_flaps(lab):
+    """This test comes last, because `status` reports the restarts for a long time."""
+    wait_for_relay(lab, "hv1")
+    for _ in range(3):
+        lab.ok("fail", "ovs", "hv3")
+        until(lambda: has_outage(lab, "tunnel"), "the failure is seen")
+        lab.ok("heal")
+        until(lambda: not has_outage(lab, "tunnel"), "the recovery is seen")
+    assert flapping_problem(lab) is None
+    wait_for_relay(lab, "hv1")
