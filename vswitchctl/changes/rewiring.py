@@ -308,6 +308,7 @@ class Rewiring:
                     entity=Section.NODES.id(name),
                     message=f"recreates bridge '{name}' as '{new_name}', which pauses the traffic across it",
                 )
+        yield from self._renamed_nat_routers()
         yield from self._deleted_for_external()
         groups = defaultdict[_Fate, list[str]](list)
         for end in self.touched:
@@ -323,6 +324,20 @@ class Rewiring:
                 addresses=tuple(sorted(addresses)),
                 message=template.replace("{}", list_some([self.label(end) for end in ends])),
             )
+
+    def _renamed_nat_routers(self) -> Iterator[InterruptionView]:
+        """Yield the renamed routers whose hosts briefly disagree on `nat_hop_mac`, a hash of the name."""
+        if len(self.old.hosts) < 2:
+            return
+        for name, router in self.old.routers.items():
+            new_name = self.router_after(name)
+            if router.outside and new_name not in (name, None):
+                yield InterruptionView(
+                    kind=InterruptionKind.RECREATED,
+                    entity=Section.ROUTERS.id(name),
+                    message=f"recreates router '{name}' as '{new_name}', which pauses its NAT until all "
+                    "hosts have the change",
+                )
 
     def _deleted_for_external(self) -> Iterator[InterruptionView]:
         """Yield the namespaces of vswitchctl that make way for an external one of the same name.

@@ -113,6 +113,8 @@ def _concerned_paths(site: Site, after: Layout) -> frozenset[Path]:
             roles.add(role)
     concerned = {path for path in before.paths() if roles.intersection((path.client, path.server))}
     concerned.update(set(before.paths()).difference(after.paths()))
+    if before.name("edge") != after.name("edge"):
+        concerned.update(path for path in before.paths() if path.uses_nat_address)
     if before.has_visitor_floating_ip != after.has_visitor_floating_ip:
         concerned.add(layout.FROM_THE_VISITOR)
     return frozenset(concerned)

@@ -39,6 +39,10 @@ class Announcement:
                 kinds.add(interruption["kind"])
         return kinds
 
+    def pauses_nat(self) -> bool:
+        recreated = (one["entity"] for one in self.interruptions if one["kind"] == "recreated")
+        return any(entity.startswith("routers/") for entity in recreated)
+
     def listed(self) -> set[Sockets]:
         return {_sockets(one) for interruption in self.interruptions for one in interruption["connections"]}
 
@@ -64,6 +68,7 @@ def judge(path: Path, stream: Stream, announcement: Announcement, before: Layout
     udp_sockets = stream.packets.sockets
     packet_kinds = tcp_kinds if udp_sockets is None else announcement.kinds(ends, udp_sockets)
     may_pause = not (tcp_kinds | packet_kinds).isdisjoint((*ENDING_KINDS, *PAUSING_KINDS))
+    may_pause |= path.uses_nat_address and announcement.pauses_nat()
     assert path in announcement.concerned or not may_pause, f"the plan interrupts the bystander {path}"
     is_ended = _has_connection_ended(path, stream, tcp_kinds, announcement)
     may_lose_packets = not packet_kinds.isdisjoint(ENDING_KINDS)

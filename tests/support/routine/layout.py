@@ -73,6 +73,11 @@ class Path(NamedTuple):
         """Check whether NAT or an ACL tracks the connections."""
         return not {OUTSIDE, "store", GUEST}.isdisjoint((self.client, self.server))
 
+    @property
+    def uses_nat_address(self) -> bool:
+        """Check whether the connections use source NAT or a port forward."""
+        return self.server == OUTSIDE or self.address == NAT_ADDRESS
+
     def __str__(self) -> str:
         return f"{self.client} -> {self.server} at {self.address}:{self.port}"
 

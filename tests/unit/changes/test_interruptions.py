@@ -81,6 +81,25 @@ def test_an_addition_puts_no_connection_at_risk() -> None:
     assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))
 
 
+@pytest.mark.parametrize(("hosts", "is_paused"), [("hv1", False), ("hv1, hv2", True)])
+def test_a_renamed_router_pauses_its_nat_only_between_hosts(hosts: str, is_paused: bool) -> None:
+    text = f"""
+name: site
+hosts: [{hosts}]
+networks:
+  web: {{subnets: 10.1.0.0/24, gateway: 10.1.0.1}}
+  db: {{subnets: 10.2.0.0/24, gateway: 10.2.0.1}}
+  wan: {{subnets: 198.51.100.0/24, gateway: 198.51.100.2}}
+routers:
+  old-edge: {{networks: [web], outside: wan, nat: 198.51.100.2, routes: [{{to: default, via: 198.51.100.1}}]}}
+  old-inner: {{networks: [db]}}
+nodes:
+  rack: {{kind: lan, interface: eno1, trunk: {{web: 101, db: 102, wan: 103}}, hosts: all}}
+"""
+    found = Rewiring(stored(text), stored(text.replace("old-", "new-"))).interruptions()
+    assert [(entry.kind, entry.entity) for entry in found] == is_paused * [("recreated", "routers/old-edge")]
+
+
 def test_a_removed_network_puts_only_its_own_machines_at_risk() -> None:
     spare = "  spare: {tenant: shop, subnets: [10.9.0.0/24], gateway: 10.9.0.1}\nqos:"
     text = SHOP.replace("qos:", spare).replace("networks: [lan]", "networks: [lan, spare]")
