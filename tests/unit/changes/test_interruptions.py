@@ -127,6 +127,29 @@ def test_a_removed_network_does_not_concern_an_interface_that_shares_its_subnet(
     assert bool(verdicts.doubtful) == is_doubtful
 
 
+@pytest.mark.parametrize("is_reversed", [False, True])
+@pytest.mark.parametrize(("port_after", "is_doubtful"), [(53, False), (54, True)])
+def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
+    port_after: int, is_doubtful: bool, is_reversed: bool
+) -> None:
+    """The flow survives only if the server sends next. These topologies keep no conntrack zone."""
+    text = SHOP.replace("tcp, ports: [5432]}", "udp, ports: [PORT]}\n    - {direction: out, action: allow}")
+    change = HostChange(
+        stored(text.replace("PORT", "53")), stored(text.replace("PORT", str(port_after))), None
+    )
+    request = Ends("10.1.0.99", "10.1.0.12", 40000, 53)
+    reply = Ends("10.1.0.12", "10.1.0.99", 53, 40000)
+    ends = ["", "db1:eth0"]
+    if is_reversed:
+        request, reply = reply, request
+        ends.reverse()
+    sockets = Sockets("udp", request.source, request.source_port, reply.source, reply.source_port)
+    connection = OpenConnection(Connection("udp", request, reply, 1), sockets, *ends)
+    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    assert not verdicts.cut
+    assert bool(verdicts.doubtful) == is_doubtful
+
+
 def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> None:
     macs = [
         InterruptionView(kind="mac-changes", addresses=(f"10.{n}.0.1",), message="MAC") for n in range(30)

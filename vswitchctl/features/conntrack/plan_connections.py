@@ -190,9 +190,11 @@ class Verdicts:
         """Cut each connection that the new ACLs of one of its interfaces deny.
 
         If the interface loses its conntrack entries, the switch must guess which side began the connection.
-        Each possible guess is a reading, and the connection is cut only if all readings are denied.
+        Each possible guess is a reading. The connection is cut if all readings are denied, and is doubtful
+        if the change denies only some of them.
         """
         zones: dict[str, int] = {}
+        former_ends: dict[int, str] = {}
         readings_by_connection: list[tuple[OpenConnection, list[Connection]]] = []
         for connection in connections:
             for end, mark in ((connection.client, FROM_PORT), (connection.server, 0)):
@@ -201,6 +203,7 @@ class Verdicts:
                     continue
                 successor = self._rewiring.successor(end) or end
                 zone = zones.setdefault(successor, len(zones))  # Any unique number serves as the zone.
+                former_ends[zone] = end
                 if not self._keeps_zone(end, successor):
                     readings_by_connection.append(
                         (connection, _guessed_readings(connection.sockets, zone, mark))
@@ -210,9 +213,16 @@ class Verdicts:
         ends = {zone: end for end, zone in zones.items()}
         all_readings = [reading for _, readings in readings_by_connection for reading in readings]
         denied = set(find_revoked_connections(self._rewiring.new, ends, all_readings))
+        denied_before = set(find_revoked_connections(self._rewiring.old, former_ends, denied))
         for connection, readings in readings_by_connection:
             if denied.issuperset(readings):
                 self.cut.setdefault(connection.sockets, connection)
+                continue
+            # A former change may have reversed an entry of the interface, but only if it had ACLs then.
+            had_acls = self._rewiring.interfaces[former_ends[readings[0].zone]].enforced_acls
+            for reading in readings if had_acls else readings[:1]:
+                if reading in denied and reading not in denied_before:
+                    self.doubtful[connection.sockets] = connection
 
     def _check_paths(self, connections: Sequence[OpenConnection]) -> None:
         """Cut the connections whose endpoints are certainly connected before the change, but not after it."""
