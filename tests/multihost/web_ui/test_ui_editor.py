@@ -142,6 +142,17 @@ def test_a_concurrent_change_is_detected_and_merged(page: Page, site: Lab) -> No
     assert downloaded_text(page) == for_windows(COMMENTED + "# Only a comment is new.\n")
 
 
+@pytest.mark.usefixtures("commented")
+def test_the_countdown_says_what_the_rollback_interrupts(page: Page, site: Lab) -> None:
+    document = yaml.safe_load(COMMENTED)
+    interface = {"network": "db", "ip": "10.2.0.99/24"}
+    document["nodes"]["trial"] = {"kind": "namespace", "tenant": "shop", "interfaces": {"eth0": interface}}
+    document["links"].append({"ends": ["trial:eth0", "br-hv3"]})
+    site.file.write_text(yaml.safe_dump(document))
+    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--confirm", "600")
+    expect(page.get_by_text("is not confirmed")).to_contain_text("The rollback unplugs trial from network")
+
+
 def test_the_review_lists_the_effects_of_an_edit(page: Page) -> None:
     def expect_plan(text: str, **patterns: list[str]) -> None:
         replace_text(page, text)

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { api } from "../api/client";
 import { Notice } from "../components";
+import { status } from "../state/health";
 import { refresh } from "../state/resource";
 import { isOperator } from "../state/session";
 import { Failure, useTask } from "./feedback";
@@ -15,6 +16,20 @@ interface Props {
   onConfirmed?(): void;
   /** Further buttons. */
   children?: ComponentChildren;
+}
+
+/** The notice names this many interruptions of the rollback. */
+const MAX_INTERRUPTIONS = 3;
+
+function describeRollback(topology: string, generation: number): string {
+  const rollback = status.value?.rollbacks?.find(
+    (pending) => pending.topology === topology && pending.generation === generation,
+  );
+  const messages = rollback?.interruptions?.map((interruption) => interruption.message) ?? [];
+  const sentences = messages.slice(0, MAX_INTERRUPTIONS).map((message) => ` The rollback ${message}.`);
+  if (messages.length > MAX_INTERRUPTIONS)
+    sentences.push(` It causes ${messages.length} interruptions in all.`);
+  return sentences.join("");
 }
 
 export function Confirmation({ topology, generation, deadline, onConfirmed, children }: Props) {
@@ -48,6 +63,7 @@ export function Confirmation({ topology, generation, deadline, onConfirmed, chil
             ) : (
               "The time for the confirmation is over."
             )}
+            {describeRollback(topology, generation)}
           </span>
           {children}
           {isOperator.value && (

@@ -8,7 +8,7 @@
 import { batch, computed, signal } from "@preact/signals";
 import { absentHosts, api, body, hasStatus, messageOf, unreachableHosts, type Schemas } from "../api/client";
 import { sleep } from "../api/streams";
-import { hosts, networkMap } from "./inventory";
+import { hosts, networkMap, topologies } from "./inventory";
 import { refresh } from "./resource";
 import { isTenant } from "./session";
 
@@ -65,7 +65,9 @@ const signature = computed(() => {
   const states = Object.values(outOfSync.value)
     .flat()
     .map((object) => `${object.name} ${object.status}`);
-  return `${healthState.value} ${faultChanges.value} ${states}`;
+  const unconfirmed = topologies.data.value?.filter((topology) => topology.confirm_by) ?? [];
+  const generations = unconfirmed.map((topology) => `${topology.name} ${topology.generation}`);
+  return `${healthState.value} ${faultChanges.value} ${states} ${generations}`;
 });
 const statusSignature = signal("");
 export const isStatusCurrent = computed(() => statusSignature.value === signature.value);
@@ -193,7 +195,8 @@ let statusTime = -Infinity;
 
 async function readStatusIfDue(): Promise<void> {
   const hasProblem = problems.value.length > 0 || statusError.value;
-  let interval = hasProblem ? STATUS_INTERVALS_MS.unhealthy : STATUS_INTERVALS_MS.healthy;
+  const hasRollback = status.value?.rollbacks?.length;
+  let interval = hasProblem || hasRollback ? STATUS_INTERVALS_MS.unhealthy : STATUS_INTERVALS_MS.healthy;
   if (!isStatusCurrent.value) interval = STATUS_INTERVALS_MS.changed;
   if (performance.now() - statusTime < interval) return;
   statusTime = Infinity; // No further request is due until this request has ended.
