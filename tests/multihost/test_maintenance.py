@@ -124,12 +124,13 @@ def test_the_leader_steps_down_and_the_quorum_needs_the_other_two(site: Lab) -> 
 
 
 def assert_no_wait_for_harmless_changes(site: Lab) -> None:
-    """Check that only a plan that can cut connections asks the dead host hv2."""
+    """Check that only a plan that can cut connections asks hv2, whose absence is planned."""
     node = site.api("hv1", "/topologies/site/nodes/desk")
     with rest(site.machine("hv1").path(API_SOCKET)) as http:
         for action, body, is_asked in (("plan", node, False), ("plan-delete", None, True)):
             reply = http.post(f"/topologies/site/nodes/desk:{action}?brief=true", json=body, timeout=60)
-            assert ("host-unreachable" in reply.raise_for_status().text) == is_asked
+            assert "host-unreachable" not in reply.raise_for_status().text
+            assert reply.json()["absent_hosts"] == is_asked * ["hv2"]
 
 
 def test_an_empty_list_of_destinations_gives_a_warning(site: Lab) -> None:
