@@ -104,8 +104,6 @@ OF_NOTHING = {
     "cannot read the earlier events from %s: %s",
     "cannot save the events in %s, so a restart would lose the latest ones: %s",
     "no gateway is handed over, because systemd does not say whether the host stops: %s",
-    "cannot read %s, so this host starts as a standby host",
-    "cannot read %s, so this host uses a broken uplink until it has probed it again",
     "cannot renew the certificate %s: %s",
     "renewed the certificate %s until %s",
 }
