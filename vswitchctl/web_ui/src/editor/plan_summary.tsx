@@ -205,7 +205,7 @@ function hitsEntry(rule: Schemas["RuleHits"]) {
     <>
       <Badge tone={rule.packets ? "warn" : "neutral"}>{count(rule.packets, "packet")}</Badge> Rule{" "}
       {rule.number} of <b>{rule.acl}</b>: {rule.words}
-      {starts.length > 0 && <div class="soft">Counted {starts.join(", ")}.</div>}
+      {starts.length > 0 && <div class="soft">Counted {starts.join(", ")}, or earlier.</div>}
       {missing.length > 0 && <div class="soft">The hits on {missing.join(", ")} are unknown.</div>}
     </>
   );
