@@ -83,6 +83,13 @@ PING_IDENTIFIERS: Final = Limit(
     "drops a ping if another endpoint behind the NAT address uses its identifier for the same destination",
     "start the ping again, so that it gets another identifier",
 )
+# This was measured with release 3.1.0, in which the expired entry blocks a new one until it is swept.
+EXPIRED_PINGS: Final = Limit(
+    _USERSPACE,
+    "can drop a ping through NAT for some seconds if it resumes just after its entry has expired, as when a "
+    "VM returns to a host",
+    "start the ping again",
+)
 # extract_l4 in lib/conntrack.c
 SCTP_PORTS: Final = Limit(
     _USERSPACE,
@@ -128,6 +135,7 @@ LIMITS: Final = (
     QUEUE_RATE,
     PORTLESS_NAT,
     PING_IDENTIFIERS,
+    EXPIRED_PINGS,
     SCTP_PORTS,
     EXTENDED_FTP,
     RECIRCULATIONS,
