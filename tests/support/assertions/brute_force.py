@@ -307,7 +307,7 @@ class BruteForce:
             inside, selector = (
                 (receiver, assertion["to"]) if sender.is_outside else (sender, assertion["from"])
             )
-            has_ipv4 = any(self.selects(selector, inside, text) for text in inside.addresses[:1])
+            has_ipv4 = any(self._is_promised(selector, inside, text) for text in inside.addresses[:1])
             internet = INTERNET if has_ipv4 else FOREIGN[-1:]
             sources, targets = (
                 [
