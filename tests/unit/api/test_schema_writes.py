@@ -85,6 +85,8 @@ BODIES = {
     "plan_node": [WEB1, EXAMPLES["NodeDocument"]],
     "trace_packet": [EXAMPLES["TraceRequest"]],
     "announce_address": [{"address": "192.0.2.9"}],
+    "accept_warning": [EXAMPLES["AcceptRequest"]],
+    "withdraw_acceptance": [EXAMPLES["WarningSelection"]],
     "attach_nic": [EXAMPLES["NicRequest"]],
     "create_token": [{"name": "ci", "role": "viewer"}, {"name": "red", "role": "viewer", "tenant": "red"}],
 }
@@ -93,7 +95,9 @@ BODIES = {
 @pytest.fixture(scope="module")
 def asker() -> Iterator[Asker]:
     # Only a member can announce its address, so the host pretends that the caller is one.
-    members = SimpleNamespace(accept_announcement=lambda *_: None, closed_ports=lambda _: {})
+    members = SimpleNamespace(
+        accept_announcement=lambda *_: None, closed_ports=lambda _: {}, record=lambda: None
+    )
     with served_api() as served, patch.object(Alone, "members", members):
         fill(served)
         yield Asker(DOCUMENT, served.http, KNOWN, BODIES)
@@ -116,7 +120,8 @@ def fill(served: Served) -> None:
     service.meter_views = (one(MeterView),)
     service.queue_views = (one(QueueView),)
     service.migration_views = (one(MigrationView),)
-    service.findings = (one(FindingView),)
+    clock = FindingView(area="daemon", check="clock", level="warning", found="no NTP", remedy="start it")
+    service.findings = (one(FindingView), clock)
     service.top_views = (one(TopView),)
     service.trace_views["client:eth0"] = one(TraceView)
     service.verify_views[NAME] = one(VerifyView)
@@ -138,6 +143,8 @@ def restore(asker: Asker) -> None:
 @pytest.mark.parametrize("operation", CALLS)
 def test_every_answer_is_one_that_the_document_has(asker: Asker, operation: str) -> None:
     restore(asker)
+    if operation == "withdraw_acceptance":
+        assert asker.ask(asker.plain("accept_warning")).status_code == 200
 
     # Derandomized: the same calls each time, so that what fails here fails everywhere.
     @settings(
