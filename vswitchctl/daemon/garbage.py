@@ -8,16 +8,19 @@ therefore runs only after the heap has grown, and waits for the daemon to be idl
 from __future__ import annotations
 
 import gc
-import sys
 import time
 from collections.abc import Callable
 
 from vswitchctl.compiler import gc_pause
+from vswitchctl.daemon.heap_size import heap_bytes
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
 
-GROWTH = 1.1
-"""A full collection is due when the number of memory blocks has grown by this factor since the last one."""
+GROWTH = 1.03
+"""A full collection is due when the heap has grown by this factor since the last one.
+
+Counting objects would not suffice, because the small cycle of each HTTP connection holds the request's body.
+"""
 
 QUIET_SECONDS = 1.0
 IDLE_SHARE = 0.05
@@ -35,7 +38,7 @@ class GarbageCollector:
 
     def __init__(self, is_changing: Callable[[], bool]) -> None:
         self._is_changing = is_changing
-        self._limit = sys.getallocatedblocks() * GROWTH
+        self._limit = heap_bytes() * GROWTH
         self._due_since: float | None = None
         self._cpu_seconds = 0.0
         self._worker = Worker("garbage", self._collect_when_idle, settle=QUIET_SECONDS)
@@ -49,7 +52,7 @@ class GarbageCollector:
         self._worker.close()
 
     def _has_grown(self) -> bool:
-        return sys.getallocatedblocks() > self._limit
+        return heap_bytes() > self._limit
 
     def _after_freeze(self) -> None:
         if self._due_since is None and self._has_grown():
@@ -71,6 +74,6 @@ class GarbageCollector:
         gc.unfreeze()
         gc.collect()
         gc.freeze()
-        self._limit = sys.getallocatedblocks() * GROWTH
+        self._limit = heap_bytes() * GROWTH
         self._due_since = None
         return None

@@ -15,6 +15,7 @@ from tests.support.waiting import until
 from vswitchctl.compiler import gc_pause
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.daemon import garbage
+from vswitchctl.daemon.heap_size import heap_bytes
 
 
 class Request:
@@ -64,6 +65,16 @@ def test_a_frozen_cycle_is_freed_after_the_change_has_ended(daemon: Daemon) -> N
     until(lambda: request() is None, "the cycle is freed")
 
 
+def test_a_small_cycle_that_holds_a_large_body_is_freed(daemon: Daemon) -> None:
+    class Upload(Request):
+        def __init__(self, blocks: int) -> None:
+            super().__init__(blocks)
+            self.body = bytes(heap_bytes() // 4)
+
+    request = leak(0, Upload)
+    until(lambda: request() is None, "the cycle is freed")
+
+
 def test_a_daemon_that_is_never_idle_collects_too(daemon: Daemon, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(garbage, "PATIENCE", 0.1)
     daemon.changing = True
@@ -72,7 +83,7 @@ def test_a_daemon_that_is_never_idle_collects_too(daemon: Daemon, monkeypatch: p
 
 
 def test_little_growth_causes_no_collection(daemon: Daemon) -> None:
-    request = leak(0.01)
+    request = leak(0.003)
     time.sleep(10 * garbage.QUIET_SECONDS)
     assert request() is not None
     assert not daemon.asked
