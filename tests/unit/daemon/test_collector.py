@@ -50,7 +50,16 @@ def daemon(monkeypatch: pytest.MonkeyPatch) -> Iterator[Daemon]:
     gc.collect()  # If the garbage of earlier tests were freed later, it would offset the growth.
     daemon = Daemon()
     collector = garbage.GarbageCollector(daemon.is_changing)
+    sizes: list[int] = []
+
+    def measure() -> int:
+        sizes.append(heap_bytes())
+        return sizes[-1]
+
+    monkeypatch.setattr(garbage, "heap_bytes", measure)
     collector.start()
+    # The worker looks once at its start. It must not meet a cycle that the test is still building.
+    until(lambda: sizes, "the collector has looked at the heap")
     yield daemon
     collector.close()
     gc.unfreeze()
