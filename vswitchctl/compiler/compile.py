@@ -26,6 +26,7 @@ from vswitchctl.compiler.inputs import (
     TUNNEL_ENDS,
     set_fields,
 )
+from vswitchctl.compiler.layout_parts import host_view
 from vswitchctl.compiler.owners import Owners
 from vswitchctl.compiler.path_groups import group_tables
 from vswitchctl.compiler.switch_assembly import switches_for_flows, switches_for_meters
@@ -178,6 +179,7 @@ class TopologyCompiler:
             meters={bridge: dict(values) for bridge, values in meters.items()},
             meter_owners=meter_owners,
             groups=cache.get(group_tables),
+            views={stored.topology.name: cache.get(host_view)},
             **cache.get(_state_fields),
         )
 

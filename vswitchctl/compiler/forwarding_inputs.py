@@ -13,8 +13,13 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, Step, step
 from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
-from vswitchctl.compiler.inputs import FORMER_BRIDGES, LAYOUT, VNIS
-from vswitchctl.compiler.layout_parts import host_layout, link_index, routing_layout
+from vswitchctl.compiler.inputs import FORMER_BRIDGES, VNIS
+from vswitchctl.compiler.layout_parts import (
+    host_layout,
+    host_view,
+    routing_layout,
+    view_links,
+)
 from vswitchctl.compiler.migration_ports import find_migration_bridges
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
@@ -42,7 +47,7 @@ def host_site(layout: Topology, wiring: Wiring, vnis: Mapping[str, int]) -> Site
 _migration_bridges = Step(find_migration_bridges, host_layout, host_wiring, FORMER_BRIDGES, compare=True)
 
 
-@step(ITEMS, LAYOUT, link_index, _migration_bridges, compare=True)
+@step(ITEMS, host_view, view_links, _migration_bridges, compare=True)
 def switch_paths(
     items: Items, layout: Topology, links: LinkIndex, migrating: frozenset[tuple[str, str]]
 ) -> dict[str, Forwarding]:
@@ -60,7 +65,7 @@ def switch_paths(
     return {network: paths[shape] for network, shape in shapes.items()}
 
 
-@step(link_index, compare=True)
+@step(view_links, compare=True)
 def switch_links(links: LinkIndex) -> LinkIndex:
     """Return a copy of the link lookup tables in which `attached` (endpoints and uplinks) is empty."""
     return replace(links, attached={})

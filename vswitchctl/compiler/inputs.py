@@ -6,9 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from vswitchctl.compiler.cache import Cache, Step, Value, step
-from vswitchctl.compiler.host_subnets import overlapping_addresses
 from vswitchctl.model.document.node_index import NodeIndex, index_nodes
-from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.gateways import Election
@@ -20,7 +18,6 @@ from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
-from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.layout_and_policy import is_same_layout
 
 APPS = Value[Sequence[App]]("apps")
@@ -28,8 +25,7 @@ APPS = Value[Sequence[App]]("apps")
 LAYOUT = Value[Topology]("layout", compare=is_same_layout)
 """This compiler input holds the topology without its groups and ACLs.
 
-If a compile step does not need ACLs, use this input instead of `TOPOLOGY`. The step's result then stays
-cached when an ACL changes.
+It changes with every endpoint of every host, so prefer `host_view` or another input of `layout_parts.py`.
 """
 
 POLICY = Value[Topology]("policy")
@@ -109,7 +105,6 @@ def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Fact
 
 
 local_layout = Step(local_part, LAYOUT, HOST, HOME_HOST, compare=is_same_layout)
-layout_mtus = Step(network_mtus, LAYOUT, compare=True)
 
 
 @step(LAYOUT)
@@ -141,60 +136,3 @@ def _domain_names(layout: Topology, local: Topology) -> frozenset[str]:
 
 
 own_vms = Step(VmFacts.of, VMS, _domain_names, compare=True)
-
-
-@step(
-    LAYOUT,
-    local_layout,
-    uplink_nodes,
-    HOST,
-    SYSTEM_DATAPATH,
-    LINUX_BRIDGES,
-    DEVICES,
-    SHARED_DEVICES,
-    DEVICE_USES,
-    FOREIGN_NAMESPACES,
-    compare=True,
-)
-def device_facts(
-    layout: Topology,
-    local: Topology,
-    all_uplinks: Mapping[str, Uplink],
-    host: str,
-    system_datapath: bool,
-    linux_bridges: frozenset[str],
-    devices: Mapping[str, Device],
-    moved: frozenset[str],
-    uses: Mapping[str, DeviceUse],
-    namespaces: Mapping[str, str] | None,
-) -> Facts:
-    """Return the host data that is needed to compile a topology's devices, such as its uplink NICs.
-
-    The result contains no data about VMs.
-    """
-    uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
-    names = set[str]()
-    shared = set[str]()
-    for node in uplinks:
-        names.update(node.interfaces)
-        if node.shared_with_host:
-            shared.update(node.interfaces)
-    declared_bridges = linux_bridge_devices(index_nodes(layout).infrastructure)
-    bridges = linux_bridges & set(declared_bridges.values())
-    overlapping = overlapping_addresses(local, devices)
-    # Omit the details that do not affect the wiring, so that their changes recompile nothing.
-    relevant_devices = {}
-    for name in ((shared | bridges) & devices.keys()) | overlapping.keys():
-        addresses = overlapping.get(name, frozenset())
-        relevant_devices[name] = devices[name]._replace(up=True, addresses=addresses, given=frozenset())
-    if namespaces is not None:
-        namespaces = {name: problem for name, problem in namespaces.items() if name in local.nodes}
-    return Facts(
-        host=host,
-        system_datapath=system_datapath,
-        linux_bridges=bridges,
-        foreign_namespaces=namespaces,
-        devices=relevant_devices,
-        moved=moved & names,
-        used={device: use for device, use in uses.items() if device in names},
-    )

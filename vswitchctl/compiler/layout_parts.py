@@ -6,7 +6,7 @@ the same `Topology` object until the contents of the copy change.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 
 from vswitchctl.compiler.cache import ITEMS, Items, Step, step
 from vswitchctl.compiler.endpoints import host_range
@@ -16,17 +16,13 @@ from vswitchctl.model.document.placement import with_only_nodes
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.layout_and_policy import is_same_layout
+from vswitchctl.topology.queries.infrastructure import placed_infrastructure
 from vswitchctl.topology.queries.nat import inner_ends, split_port
 
 link_index = Step(wires, LAYOUT, FAILED_TUNNELS)
-
-
-@step(LAYOUT, compare=is_same_layout)
-def layout_settings(layout: Topology) -> Topology:
-    """Return the layout without its nodes and links."""
-    return layout.model_copy(update={"nodes": {}, "links": ()})
 
 
 @step(own_vms, compare=True)
@@ -34,20 +30,22 @@ def _attached_domains(vms: VmFacts) -> set[str]:
     return {key.domain for key, vif in vms.vifs.items() if vif.ours}
 
 
-@step(LAYOUT, node_index, local_layout, _attached_domains, compare=is_same_layout)
-def host_layout(layout: Topology, index: NodeIndex, local: Topology, domains: Set[str]) -> Topology:
+@step(LAYOUT, node_index, local_layout, _attached_domains, compare=True)
+def _host_nodes(layout: Topology, index: NodeIndex, local: Topology, domains: Set[str]) -> set[str]:
     """Return the switches and uplinks of all hosts, and the endpoints that can have a port on this host.
 
     A VM of another host has a port on this host while the VM migrates.
     """
-    if len(local.nodes) == len(layout.nodes):
-        return layout
-    vms = [name for name, node in layout.nodes.items() if type(node) is Vm and node.domain in domains]
-    return _select_nodes(layout, {*index.infrastructure, *local.nodes, *vms})
+    names = {*index.infrastructure, *local.nodes}
+    if domains and len(names) < len(layout.nodes):
+        names.update(
+            name for name, node in layout.nodes.items() if type(node) is Vm and node.domain in domains
+        )
+    return names
 
 
-@step(ITEMS, LAYOUT, node_index, link_index, compare=is_same_layout)
-def routing_layout(items: Items, layout: Topology, index: NodeIndex, links: LinkIndex) -> Topology:
+@step(ITEMS, LAYOUT, node_index, link_index, compare=True)
+def _routing_nodes(items: Items, layout: Topology, index: NodeIndex, links: LinkIndex) -> set[str]:
     """Return the switches and uplinks of all hosts, and the endpoints on which routes and NAT depend.
 
     These endpoints are the next hops, the NAT targets and all endpoints in networks with virtual IPs.
@@ -61,7 +59,7 @@ def routing_layout(items: Items, layout: Topology, index: NodeIndex, links: Link
             names.update(node_name for node_name, _, _ in members)
         elif next_hops:
             names.update(items.get(network, _possible_next_hops, members, next_hops))
-    return _select_nodes(layout, names)
+    return names
 
 
 def _possible_next_hops(members: Sequence[NetworkEndpoint], addresses: Set[int]) -> list[str]:
@@ -85,7 +83,47 @@ def _nat_target_nodes(layout: Topology) -> Iterator[str]:
                 yield split_end(end).node
 
 
+def _first_nodes(attached: Mapping[str, str]) -> list[str]:
+    """Return the node of the first endpoint or uplink of a network on each switch."""
+    first_ends: dict[str, str] = {}
+    for end, switch in attached.items():
+        first_ends.setdefault(switch, end)
+    return [split_end(end).node for end in first_ends.values()]
+
+
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:
     if len(names) == len(layout.nodes):
         return layout
-    return with_only_nodes(layout, {name: node for name, node in layout.nodes.items() if name in names})
+    nodes = {name: node for name, node in layout.nodes.items() if name in names}
+    return with_only_nodes(layout, nodes | placed_infrastructure(layout))
+
+
+@step(ITEMS, LAYOUT, link_index, _host_nodes, _routing_nodes, compare=is_same_layout)
+def host_view(items: Items, layout: Topology, links: LinkIndex, own: Set[str], routing: Set[str]) -> Topology:
+    """Return the layout without the remote endpoints that matter only through their own addresses.
+
+    One endpoint of each network stays on every switch that has any. The view therefore has the same paths and
+    MTUs as the whole layout.
+    """
+    names = {*own, *routing}
+    if len(names) < len(layout.nodes):
+        for network, attached in links.attached.items():
+            names.update(items.get(network, _first_nodes, attached))
+    return _select_nodes(layout, names)
+
+
+view_links = Step(wires, host_view, FAILED_TUNNELS)
+layout_mtus = Step(network_mtus, host_view, compare=True)
+host_layout = Step(_select_nodes, host_view, _host_nodes, compare=is_same_layout)
+routing_layout = Step(_select_nodes, host_view, _routing_nodes, compare=is_same_layout)
+
+
+@step(host_view, compare=is_same_layout)
+def layout_settings(layout: Topology) -> Topology:
+    """Return the layout without its nodes and links."""
+    return layout.model_copy(update={"nodes": {}, "links": ()})
+
+
+@step(host_view, compare=True)
+def topology_name(layout: Topology) -> str:
+    return layout.name

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.inputs import own_ofports
-from vswitchctl.compiler.layout_parts import link_index
+from vswitchctl.compiler.layout_parts import view_links
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.identifiers import with_link_number
@@ -19,7 +19,7 @@ from vswitchctl.topology.graph.parallel_links import ParallelLinks, spare_place
 from vswitchctl.topology.graph.paths import Hop, LinkIndex
 
 
-@step(link_index, compare=True)
+@step(view_links, compare=True)
 def _parallel_links(links: LinkIndex) -> ParallelLinks:
     return links.parallel
 

@@ -7,19 +7,18 @@ from dataclasses import replace
 from typing import Any
 
 from vswitchctl.compiler.cache import ITEMS, Cache, Items, Step, step
+from vswitchctl.compiler.device_facts import device_facts
 from vswitchctl.compiler.feature_hooks import Amendments, Collected, amend, collect_amendments
 from vswitchctl.compiler.inputs import (
     FACT_INPUTS,
     FAILED_TUNNELS,
     HOME_HOST,
     LAYOUT,
-    device_facts,
-    layout_mtus,
     local_layout,
     own_vms,
     set_fields,
 )
-from vswitchctl.compiler.layout_parts import host_layout, layout_settings
+from vswitchctl.compiler.layout_parts import host_layout, layout_mtus, layout_settings
 from vswitchctl.compiler.used_uplinks import KernelUplink
 from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
 from vswitchctl.compiler.wiring_links import add_links

@@ -20,7 +20,7 @@ from functools import wraps
 from operator import eq, is_
 from typing import Any, Final, Generic, NamedTuple, TypeVar, cast
 
-from vswitchctl.runtime.memo import refuse_hidden_inputs
+from vswitchctl.runtime.memo import refuse_hidden_inputs, with_only_fields
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -36,7 +36,7 @@ LAYOUT: Final = (*GRAPH, "description", "tenants", "qos", "expect", "sflow")
 
 ALL_SECTIONS: Final = (*LAYOUT, "groups", "acls")
 
-SHARED_VERSIONS: Final = 8
+SHARED_VERSIONS: Final = 10
 """An index that the compiler also builds for its reduced copies of a topology keeps this many versions."""
 
 _COMPARED_BY_VALUE: Final = frozenset({str, frozenset})
@@ -264,10 +264,10 @@ def _restrict(subject: Any, sections: tuple[str, ...], stored: tuple[str, ...]) 
             del vars(topology)[name]
         topology.use_derived_cache(subject.derived_cache.lend())
         return topology
-    restricted = object.__new__(type(subject))
+    fields = {}
     for name in ("topology", *stored):
         value = getattr(subject, name)
         if name in ("topology", "document") and value is not None:
             value = _restrict(value, sections, ())
-        object.__setattr__(restricted, name, value)
-    return restricted
+        fields[name] = value
+    return with_only_fields(type(subject), fields)

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
+from operator import eq
 
-from vswitchctl.model.derived import Appended, derived_index
+from vswitchctl.model.derived import GRAPH, Appended, derived, derived_index
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.holders import BridgeHolders, BridgeNumber, Holder
 from vswitchctl.model.state.intent import Intent, Stored
@@ -20,6 +21,7 @@ from vswitchctl.model.state.resources import DesiredState, OvsState, Owner, Port
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.reconcile.holder_file import HolderFile
+from vswitchctl.reconcile.host_views import layout_view
 from vswitchctl.runtime.differences import changed_keys, only_keys
 from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.topology.queries.number_holders import (
@@ -27,7 +29,6 @@ from vswitchctl.topology.queries.number_holders import (
     holder_of,
     interface_holders,
     networks_by_tag,
-    numbered_graph,
 )
 
 MeterOwners = Mapping[tuple[str, int], Owner]
@@ -39,8 +40,13 @@ The arguments are the bridge, the released numbers with their former holders, an
 """
 
 
-def _topology_holders(stored: Stored) -> Iterator[tuple[BridgeNumber, Holder]]:
-    """Yield the numbers that have the same holder on all bridges of a topology."""
+@derived(*GRAPH, stored=("tags", "zones"), compare=eq)
+def _shared_holders(stored: Stored) -> BridgeHolders:
+    """Return the numbers that have the same holder on all bridges of a topology."""
+    return dict(_list_shared_holders(stored))
+
+
+def _list_shared_holders(stored: Stored) -> Iterator[tuple[BridgeNumber, Holder]]:
     topology = stored.topology
     for tag, network in networks_by_tag(stored).items():
         yield ("tag", tag), holder_of(topology, Section.NETWORKS.id(network))
@@ -78,24 +84,26 @@ def interfaces_by_link(
 
 
 def find_bridge_holders(
-    intent: Intent, ovs: OvsState, ofports: Mapping[PortKey, int], meters: MeterOwners
+    layouts: Mapping[str, Topology],
+    shared: Mapping[str, BridgeHolders],
+    ovs: OvsState,
+    ofports: Mapping[PortKey, int],
+    meters: MeterOwners,
 ) -> dict[str, BridgeHolders]:
     """Return the holder that each number of each bridge should have."""
-    shared = {name: dict(_topology_holders(stored)) for name, stored in intent.items()}
     holders = {
         name: dict(shared.get(spec.owner.topology, {}))
         for name, spec in ovs.bridges.items()
         if not spec.controller
     }
-    interfaces = {name: interfaces_by_link(stored.topology) for name, stored in intent.items()}
-    known = {name: interface_holders(stored.topology) for name, stored in intent.items()}
+    interfaces = {name: interfaces_by_link(layout) for name, layout in layouts.items()}
+    known = {name: interface_holders(layout) for name, layout in layouts.items()}
 
     def holder(owner: Owner) -> Holder:
-        stored = intent.get(owner.topology)
-        if stored is None:
+        if owner.topology not in layouts:
             return Holder(owner)
         entity = interfaces[owner.topology].get(owner.entity, owner.entity)
-        return known[owner.topology].get(entity) or holder_of(stored.topology, entity)
+        return known[owner.topology].get(entity) or holder_of(layouts[owner.topology], entity)
 
     for key, port in ovs.ports.items():
         if key in ofports and key.bridge in holders:
@@ -103,10 +111,6 @@ def find_bridge_holders(
     for (bridge, meter), owner in meters.items():
         holders[bridge]["meter", meter] = holder(owner)
     return {**holders}
-
-
-def _by_name(*topologies: Stored) -> Intent:
-    return {stored.topology.name: stored for stored in topologies}
 
 
 def _with_idle_acls(current: BridgeHolders, former: BridgeHolders, intent: Intent) -> BridgeHolders:
@@ -133,7 +137,8 @@ class BridgeNumbers:
         self._file = file
         # These caches make `_find` return the same object for as long as its input is unchanged.
         self._find = Latest(find_bridge_holders)
-        self._by_name = Latest(_by_name)
+        self._same_layouts = Steady[Mapping[str, Topology]]()
+        self._same_shared = Steady[Mapping[str, BridgeHolders]]()
         self._same_meters = Steady[MeterOwners]()
         self._finished: Mapping[str, BridgeHolders] | None = None
         """The result of `_find` from the last handover, or None if that handover was incomplete."""
@@ -156,8 +161,9 @@ class BridgeNumbers:
         `updated` names the bridges that have their new flows. The other bridges keep their former holders
         until a later call, because their old flows can still learn and count.
         """
-        graphs = self._by_name(*map(numbered_graph, intent.values()))
-        wanted = self._find(graphs, desired.ovs, ofports, self._same_meters(desired.meter_owners))
+        layouts = self._same_layouts({name: layout_view(stored, desired) for name, stored in intent.items()})
+        shared = self._same_shared({name: _shared_holders(stored) for name, stored in intent.items()})
+        wanted = self._find(layouts, shared, desired.ovs, ofports, self._same_meters(desired.meter_owners))
         if wanted is self._finished:
             return
         holders = dict[str, BridgeHolders]()

@@ -37,6 +37,7 @@ from vswitchctl.reconcile.held_reports import HeldReports
 from vswitchctl.reconcile.holder_file import HolderFile
 from vswitchctl.reconcile.host_setting import HostSetting, SettingInputs
 from vswitchctl.reconcile.host_state import HostState
+from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.left_tunnels import read_left_tunnels
 from vswitchctl.reconcile.link_judge import LinkJudge, list_failed_links
 from vswitchctl.reconcile.lost_status import LostStatus
@@ -423,6 +424,8 @@ class Loop:
             netlink=devices.netlink,
             domains=None if self.domains is None else self.domains.read(),
             foreign_flows=self.replica.count_foreign(),
+            intent=full_intent,
+            views=select_views(full_intent, devices.desired, self._pass.views),
         )
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)

@@ -146,6 +146,10 @@ class Pass:
     domains: ObservedDomains | None = None
     foreign_flows: Mapping[str, int] = field(default_factory=dict)
     """The number of other programs' flows on each bridge that has any."""
+    intent: Intent = field(default_factory=dict, repr=False)
+    """The topologies from which the pass started."""
+    views: Intent = field(default_factory=dict, repr=False)
+    """The `HostView` of each of these topologies."""
 
 
 class Watcher:

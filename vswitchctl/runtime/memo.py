@@ -5,7 +5,7 @@ The arguments are always the whole key. For a function of a topology, use `model
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from operator import eq, is_
 from types import FunctionType
@@ -90,6 +90,14 @@ class Steady(Generic[T]):
 def same(some: tuple[object, ...], others: tuple[object, ...]) -> bool:
     """Check whether two tuples hold identical objects in the same order."""
     return len(some) == len(others) and all(map(is_, some, others))
+
+
+def with_only_fields(kind: type[T], fields: Mapping[str, object]) -> T:
+    """Create an instance of a dataclass with slots, whose other fields raise AttributeError if read."""
+    instance = object.__new__(kind)
+    for name, value in fields.items():
+        object.__setattr__(instance, name, value)
+    return instance
 
 
 def refuse_hidden_inputs(function: object) -> None:

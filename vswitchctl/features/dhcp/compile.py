@@ -22,8 +22,8 @@ from vswitchctl.compiler.feature_hooks import (
     SwitchNetworks,
 )
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.compiler.inputs import LAYOUT, layout_mtus, local_layout, node_index
-from vswitchctl.compiler.layout_parts import host_layout, layout_settings
+from vswitchctl.compiler.inputs import LAYOUT, local_layout, node_index
+from vswitchctl.compiler.layout_parts import host_layout, layout_mtus, layout_settings
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.compiler.wiring_builder import WiringBuilder
 from vswitchctl.features.dhcp.compile_dnsmasq import (

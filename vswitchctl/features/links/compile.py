@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.forwarding_inputs import switch_links, switch_paths
-from vswitchctl.compiler.inputs import FAILED_TUNNELS, LAYOUT, own_ofports
-from vswitchctl.compiler.layout_parts import routing_layout
+from vswitchctl.compiler.inputs import FAILED_TUNNELS, own_ofports
+from vswitchctl.compiler.layout_parts import host_view, routing_layout, topology_name
 from vswitchctl.compiler.parallel_links import main_links
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
@@ -95,7 +95,7 @@ def _drops(
     return {bridge: LinkDrops(bridge in with_bfd, tuple(held[bridge])) for bridge in with_bfd.union(held)}
 
 
-@step(LAYOUT, FAILED_TUNNELS, compare=True)
+@step(host_view, FAILED_TUNNELS, compare=True)
 def _held_at_devices(layout: Topology, failed: FailedLinks) -> set[Hop]:
     held = held_links(failed)
     return held & device_links(layout) if held else held
@@ -118,12 +118,7 @@ def _veth_states(held: Collection[Hop], wiring: Wiring) -> dict[PortKey, VethSta
     return states
 
 
-@step(LAYOUT, compare=True)
-def _topology_name(layout: Topology) -> str:
-    return layout.name
-
-
-@step(_topology_name, FAILED_TUNNELS, switch_paths, main_links)
+@step(topology_name, FAILED_TUNNELS, switch_paths, main_links)
 def _trees(
     topology: str, failed: FailedLinks, paths: Mapping[str, Forwarding], main: Mapping[Hop, int]
 ) -> dict[str, Trees]:

@@ -11,7 +11,7 @@ from operator import attrgetter
 from vswitchctl.compiler.cache import ITEMS, Items, Step, step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, MacLocation, SwitchNetworks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
-from vswitchctl.compiler.inputs import LAYOUT
+from vswitchctl.compiler.layout_parts import host_view
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.features.routing.compile_neighbours import endpoint_neighbours, with_neighbours
 from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
@@ -22,7 +22,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.mtu import find_routed_mtu_limits
 
 
-@step(LAYOUT, routing_plan, compare=True)
+@step(host_view, routing_plan, compare=True)
 def _mtu_limits(layout: Topology, plan: ForwardingPlan) -> dict[str, Mapping[str, int]]:
     limits_on_host = find_routed_mtu_limits(layout)
     return {bridge: limits_on_host(plan.places.get(bridge, HOME)) for bridge in plan.bridges}

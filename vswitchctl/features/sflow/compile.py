@@ -7,7 +7,7 @@ from typing import Final
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
-from vswitchctl.compiler.inputs import LAYOUT
+from vswitchctl.compiler.layout_parts import host_view
 from vswitchctl.compiler.wiring_builder import WiringBuilder
 from vswitchctl.model.state.sflow import SflowSpec
 from vswitchctl.model.topology import Topology
@@ -15,7 +15,7 @@ from vswitchctl.model.topology import Topology
 AFTER_OTHER_FEATURES: Final = 1000
 
 
-@step(LAYOUT, compare=True)
+@step(host_view, compare=True)
 def _sflow_spec(layout: Topology) -> SflowSpec | None:
     sflow = layout.sflow
     if sflow is None:

@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
-from vswitchctl.compiler.inputs import HOST_GUARD, LAYOUT, ZONES
+from vswitchctl.compiler.inputs import HOST_GUARD, ZONES
+from vswitchctl.compiler.layout_parts import host_view, topology_name
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring_builder import WiringBuilder
@@ -19,14 +20,9 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.through_host import Exit, find_exits
 
 
-@step(LAYOUT, compare=True)
+@step(host_view, compare=True)
 def _exits(layout: Topology) -> tuple[Exit, ...]:
     return find_exits(layout)
-
-
-@step(LAYOUT, compare=True)
-def _topology_name(layout: Topology) -> str:
-    return layout.name
 
 
 def _add_veth_pairs(builder: WiringBuilder, exits: Sequence[Exit]) -> None:
@@ -59,7 +55,7 @@ def _port_matches(protocol: str, ports: str) -> list[tuple[int, int, int]]:
     return [(PROTOCOL_NUMBERS[protocol], port, mask) for port, mask in port_masks([ports])]
 
 
-@step(_exits, _topology_name, HOST_GUARD, ZONES, port_numbers, compare=True)
+@step(_exits, topology_name, HOST_GUARD, ZONES, port_numbers, compare=True)
 def _guarded_exits(
     exits: Sequence[Exit], topology: str, guard: HostGuard, zones: Mapping[str, int], numbers: PortNumbers
 ) -> dict[str, tuple[GuardedExit, ...]]:

@@ -29,6 +29,7 @@ from vswitchctl.runtime.memo import function_cache
 
 if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe
+    from vswitchctl.model.topology import Topology
 
 OWNER_KEY = "vswitchctl"
 """The key in `external_ids` that marks an OVSDB row as owned by vswitchctl.
@@ -618,6 +619,7 @@ class DesiredState:
     - `monitored_links` maps each port of a veth link with BFD to that link.
     - `trees` holds the spanning trees of each topology.
     - `shared_gateways` contains the gateway addresses of the inside networks on physical LANs.
+    - `views` holds the result of the compile step `host_view` for each topology that compiles.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -641,6 +643,7 @@ class DesiredState:
     monitored_links: dict[PortKey, _TopologyLink] = field(default_factory=dict)
     trees: dict[str, Trees] = field(default_factory=dict)
     shared_gateways: frozenset[SharedGateway] = frozenset()
+    views: dict[str, Topology] = field(default_factory=dict, compare=False, repr=False)
 
     def active_gateways(self) -> list[tuple[str, str]]:
         """Return the topology and the name of each network for which `answers_for` is true."""

@@ -7,7 +7,7 @@ from typing import TypeVar
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.topology import Link, LinuxBridge, Topology
+from vswitchctl.model.topology import Link, LinuxBridge, Node, Topology
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
 T = TypeVar("T")
@@ -32,10 +32,15 @@ def infrastructure(topology: Topology) -> Topology:
     The result stays the same object while only endpoints or ACLs change, so the data that is derived from it
     stays cached.
     """
+    nodes = placed_infrastructure(topology)
+    return topology.model_copy(update={"nodes": nodes, "links": tuple(infrastructure_links(topology))})
+
+
+def placed_infrastructure(topology: Topology) -> dict[str, Node]:
+    """Return the nodes other than VMs and namespaces, in a form that keeps their hosts without those."""
     nodes = dict(index_nodes(topology).infrastructure)
-    places = placement(topology)
     for name, node in nodes.items():
         # A Linux bridge can get its host from an endpoint.
-        if type(node) is LinuxBridge and node.host is None and places.get(name):
-            nodes[name] = node.model_copy(update={"host": places[name]})
-    return topology.model_copy(update={"nodes": nodes, "links": tuple(infrastructure_links(topology))})
+        if type(node) is LinuxBridge and node.host is None and topology.hosts:
+            nodes[name] = node.model_copy(update={"host": placement(topology).get(name) or None})
+    return nodes

@@ -22,8 +22,8 @@ from openflow_apps.health_checks import (
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
-from vswitchctl.compiler.inputs import FAILED_PROBES, LAYOUT, local_layout
-from vswitchctl.compiler.layout_parts import link_index
+from vswitchctl.compiler.inputs import FAILED_PROBES, local_layout
+from vswitchctl.compiler.layout_parts import host_view, view_links
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.compiler.wiring_builder import WiringBuilder
 from vswitchctl.features.nat.compile_routers import bridge_nats
@@ -75,7 +75,7 @@ class _NetworkPaths(NamedTuple):
     returns: Mapping[int, str]
 
 
-_probing_bridges = Step(find_probing_bridges, LAYOUT, link_index, compare=True)
+_probing_bridges = Step(find_probing_bridges, host_view, view_links, compare=True)
 
 
 @step(_probing_bridges, local_layout, compare=True)
