@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final, NamedTuple
 from fastapi import Depends, Query, Request
 from fastapi.exceptions import RequestValidationError
 from pydantic import ValidationError
-from pydantic_core import from_json, to_json
+from pydantic_core import from_json
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.topology_validation import known
@@ -26,7 +26,7 @@ from vswitchctl.topology.loading.ambiguous_dpids import ambiguous_dpid_warnings
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.empty_selections import request_warnings
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
-from vswitchctl.topology.object_reuse import POLICY_SECTIONS, reuse_unchanged_objects
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 from vswitchctl.topology.standalone_nodes import standalone_nodes
 
 YAML_MEDIA_TYPE: Final = "application/yaml"
@@ -47,24 +47,15 @@ TOPOLOGY_REQUEST_BODY: Final[dict[str, Any]] = {
 The API also accepts YAML, but listing two media types would cause warnings in OpenAPI client generators.
 """
 
-_NO_LAYOUT_HASH: Final = b""
-"""The layout hash of a malformed request. It differs from every real hash."""
-
 TopologyLookup = Callable[[str], Topology | None]
 """A function that returns the stored topology with a given name, or None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
 class _ParsedBody:
-    """A parsed topology, cached so that the next request does not have to parse it again.
-
-    - `body_hash` is a hash of the request body. It detects an identical request.
-    - `layout_hash` is a hash of the topology without its ACLs and groups. It detects that the rest is
-      unchanged.
-    """
+    """A parsed topology, cached for an identical request, such as the apply that follows a plan."""
 
     body_hash: bytes
-    layout_hash: bytes
     document: TopologyDocument
     warnings: tuple[Finding, ...]
 
@@ -90,7 +81,7 @@ class DocumentParser:
         if previous is not None and previous.body_hash == body_hash:
             parsed = previous
         else:
-            parsed = _parse_body(body, decoded, body_hash, previous)
+            parsed = _parse_body(body, decoded, body_hash)
         topology = _reuse_stored_objects(parsed.document.topology, stored)
         if topology is not parsed.document.topology:
             parsed = replace(parsed, document=parsed.document.model_copy(update={"topology": topology}))
@@ -149,39 +140,12 @@ class FileParser:
 
 
 @without_collecting
-def _parse_body(body: bytes, decoded: Any, body_hash: bytes, last: _ParsedBody | None) -> _ParsedBody:
-    """Parse the JSON topology in a request body, or raise ValidationError.
-
-    If only the ACLs and groups differ from the previous request (`last`), the other sections are not parsed
-    again.
-    """
-    document = None
-    try:
-        if decoded is None:
-            decoded = from_json(body)
-        layout = dict(decoded["topology"])
-        policy = {name: layout.pop(name) for name in POLICY_SECTIONS if name in layout}
-        layout_hash = sha256(to_json(layout)).digest()
-        if last is not None and last.layout_hash == layout_hash:
-            document = _with_policy(decoded, policy, last.document.topology)
-    except (ValueError, TypeError, KeyError, AttributeError):
-        # The request is malformed, so let pydantic validate the whole body and report the exact error.
-        layout_hash = _NO_LAYOUT_HASH
-    if document is None:
-        document = TopologyDocument.model_validate_json(body)
-    written = decoded["topology"]
+def _parse_body(body: bytes, decoded: Any, body_hash: bytes) -> _ParsedBody:
+    """Parse the JSON topology in a request body, or raise ValidationError."""
+    document = TopologyDocument.model_validate_json(body)
+    written = (from_json(body) if decoded is None else decoded)["topology"]
     warnings = (*request_warnings(written), *ambiguous_dpid_warnings(written, Place("request")))
-    return _ParsedBody(body_hash, layout_hash, document, warnings)
-
-
-def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
-    """Parse only the ACLs and groups in a request, and reuse the rest of the previous topology.
-
-    Raise ValidationError (a subclass of ValueError) if the request does not match the schema.
-    """
-    parsed = Topology.model_validate_json(to_json({"name": last.name, **policy}))
-    topology = last.model_copy(update={name: getattr(parsed, name) for name in POLICY_SECTIONS})
-    return TopologyDocument.model_validate({**data, "topology": topology})
+    return _ParsedBody(body_hash, document, warnings)
 
 
 _parse = DocumentParser()
