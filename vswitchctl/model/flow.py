@@ -134,7 +134,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return iter(self.whole)
 
     def __len__(self) -> int:
-        return sum(len(part) for part in self._parts())
+        return sum(map(len, self._parts()))
 
     def __eq__(self, other: object) -> bool:
         return self.whole == (other.whole if isinstance(other, PartedTable) else other)

@@ -141,6 +141,8 @@ def _links_of_faulty_vms(parts: Iterable[PartView], faults: Iterable[HealthView]
         for fault in faults
         if fault.kind == "vm-interface"
     }
+    if not faulty_ends:
+        return set()
     links = set()
     for part in parts:
         for item in part.entities:
