@@ -79,8 +79,12 @@ class OvnSite:
             wait = ("wait-until", "Interface", "ovn-hv1-0", *conditions)
             self._hosts[number].run("ovs-vsctl", f"--timeout={SECONDS}", *wait)
 
-    def add_namespace(self, endpoint: Endpoint) -> None:
-        """Create and connect a namespace, and wait until all hosts have installed its flows."""
+    def controllers(self) -> list[int]:
+        """Return the process ID of each host's ovn-controller."""
+        return [int((host.directory / "ovn-controller.pid").read_text()) for host in self._hosts.values()]
+
+    def add_namespace(self, endpoint: Endpoint, *, awaits_all: bool = True) -> None:
+        """Create and connect a namespace, and wait until all hosts, or only its own, have its flows."""
         name = endpoint.name
         self._create_namespace(name)
         setup = (
@@ -92,7 +96,10 @@ class OvnSite:
         self._hosts[endpoint.host].vsctl(
             ("add-port", BRIDGE, name), ("set", "Interface", name, f"external_ids:iface-id={name}")
         )
-        self._central.nbctl(*self._port(endpoint))
+        self._central.nbctl(*self._port(endpoint), wait=awaits_all)
+        if not awaits_all:
+            wait = ("wait-until", "Interface", name, "external_ids:ovn-installed=true")
+            self._hosts[endpoint.host].run("ovs-vsctl", f"--timeout={SECONDS}", *wait)
 
     def set_web_ports(self, ports: Sequence[int]) -> None:
         """Change the ACL of the probes' network, and wait until all hosts have installed its flows."""

@@ -1,8 +1,9 @@
 """Measure what a change costs on a site with many hosts and VMs, and compare the result with OVN.
 
 Each host runs a real daemon in a lab. For each task, the benchmark reports the elapsed time, the CPU time of
-one daemon, averaged over the hosts, and the CPU time of all processes of the site. The results are medians.
-The last line of the output is JSON.
+one daemon, averaged over the hosts and over the bystanders, and the CPU time of all processes of the site.
+The first host gets each request and the last host each new namespace, so the others are the bystanders. The
+results are medians. The last line of the output is JSON.
 
 plan        `vswitchctl plan` with the unchanged file.
 apply_node  `vswitchctl apply` with one more namespace in the file, from the start of Python to its exit. It
@@ -10,12 +11,15 @@ apply_node  `vswitchctl apply` with one more namespace in the file, from the sta
 apply_acls  `vswitchctl apply` with one more TCP port in ten ACLs.
 show_hosts  `vswitchctl show hosts`.
 add_port    One more namespace through the REST API, until all hosts have installed its flows.
+chain       The same until only the namespace's host has its flows, while the bystanders' daemons are paused.
+            This approximates a site in which each host has its own processors.
 change_acl  One changed ACL through the REST API, until all hosts have installed its flows.
 idle        No command. Every other CPU time includes this much background work.
 idle_cost   The CPU time of an idle minute, for each second and host. Only clustered OVN is compared. This
             task takes several minutes and has no rounds, so --rounds turns it off.
 
-If OVN is installed, the benchmark also runs idle, add_port and change_acl on the same logical site in OVN:
+If OVN is installed, the benchmark also runs idle, add_port, chain and change_acl on the same logical site in
+OVN, where ovn-controller counts as the daemon:
 
 ovn          Single database servers on Unix sockets.
 ovn_cluster  Raft clusters with as many members as the lab's cluster has, and TLS between the hosts.
@@ -27,13 +31,14 @@ import argparse
 import json
 import os
 import resource
+import signal
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import product
 from pathlib import Path
@@ -70,10 +75,10 @@ Rounds = Mapping[str, int]
 ROUNDS: Rounds = {
     "idle_cost": 1,
     **dict.fromkeys(("idle", "plan", "apply_acls", "show_hosts"), 5),
-    **dict.fromkeys(("apply_node", "add_port", "change_acl"), 15),
+    **dict.fromkeys(("apply_node", "add_port", "chain", "change_acl"), 15),
 }
 
-OVN_TASKS = {"apply_node": "add_port", "add_port": "add_port", "change_acl": "change_acl"}
+OVN_TASKS = {"apply_node": "add_port", "add_port": "add_port", "chain": "chain", "change_acl": "change_acl"}
 """The task of OVN with which each of our tasks is compared."""
 
 
@@ -116,7 +121,18 @@ class Cost(NamedTuple):
 
     elapsed: float
     daemon_cpu: float
+    bystander_cpu: float
     site_cpu: float
+
+    def report(self, size: str, task: str) -> dict[str, float]:
+        """Print the cost, and return it as figures."""
+        print(
+            f"{size} {task}: {self.elapsed:.0f} ms, CPU per host {self.daemon_cpu:.0f} ms, "
+            f"CPU of a bystander {self.bystander_cpu:.1f} ms, CPU of the site {self.site_cpu:.0f} ms",
+            flush=True,
+        )
+        names = (f"{task}_{unit}" for unit in ("ms", "cpu_ms", "bystander_cpu_ms", "site_cpu_ms"))
+        return dict(zip(names, self, strict=True))
 
 
 def site_cpu_seconds() -> float:
@@ -126,24 +142,39 @@ def site_cpu_seconds() -> float:
     return cpu_seconds(*running) + commands.ru_utime + commands.ru_stime
 
 
+@contextmanager
+def paused(processes: Sequence[int]) -> Iterator[None]:
+    with ExitStack() as stack:
+        for pid in processes:
+            os.kill(pid, signal.SIGSTOP)
+            stack.callback(os.kill, pid, signal.SIGCONT)
+        yield
+
+
 def measure(
     task: Callable[[], object],
     rounds: int,
     daemons: Sequence[int] = (),
     prepare: Callable[[], object] = lambda: None,
+    *,
+    pauses_bystanders: bool = False,
 ) -> Cost:
-    """Run a task several times, and return what it costs."""
+    """Run a task several times, and return what it costs. `daemons` is in the order of the hosts."""
+    bystanders = daemons[1:-1]
     samples = []
     for _ in range(rounds):
         prepare()
         site_start = site_cpu_seconds()
         cpu_start = cpu_seconds(*daemons)
-        start = time.perf_counter()
-        task()
-        elapsed = time.perf_counter() - start
+        bystander_start = cpu_seconds(*bystanders)
+        with paused(bystanders if pauses_bystanders else ()):
+            start = time.perf_counter()
+            task()
+            elapsed = time.perf_counter() - start
         time.sleep(SETTLE_INTERVAL)
         cpu = (cpu_seconds(*daemons) - cpu_start) / max(len(daemons), 1)
-        samples.append((elapsed, cpu, site_cpu_seconds() - site_start))
+        bystander_cpu = (cpu_seconds(*bystanders) - bystander_start) / max(len(bystanders), 1)
+        samples.append((elapsed, cpu, bystander_cpu, site_cpu_seconds() - site_start))
     return Cost(*(1000 * statistics.median(column) for column in zip(*samples, strict=True)))
 
 
@@ -169,10 +200,17 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
     client = stack.enter_context(Client(socket))
     command = partial(vswitchctl, "--socket", str(socket))
 
-    def add_port() -> None:
+    def add_port(wait: float | None) -> OperationView:
         endpoint = changes.next_namespace()
         node = NodeDocument.model_validate(site_topology.node_document(endpoint))
-        require_done(client.change_node(NAME, endpoint.name, node, wait=COMMAND_TIMEOUT))
+        return client.change_node(NAME, endpoint.name, node, wait=wait)
+
+    def add_port_on_its_host() -> None:
+        for progress in client.events(add_port(wait=None).id, COMMAND_TIMEOUT):
+            states = {host.host: host.state for host in progress.hosts}
+            if states.get(f"hv{hosts}", progress.state) is OperationState.DONE:
+                return
+        sys.exit(f"bench/site: host hv{hosts} has not added the namespace")
 
     def change_acl() -> None:
         rules = tuple(map(Rule.model_validate, site_topology.rules(PROBE_NETWORK, changes.next_web_ports())))
@@ -181,12 +219,9 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
         )
 
     def record(name: str, task: Callable[[], object], prepare: Callable[[], object] = lambda: None) -> None:
-        if name not in rounds:
-            return
-        elapsed, cpu, site_cpu = measure(task, rounds[name], daemons, prepare)
-        figures.update({f"{name}_ms": elapsed, f"{name}_cpu_ms": cpu, f"{name}_site_cpu_ms": site_cpu})
-        cpu_text = f"CPU per host {cpu:.0f} ms, CPU of the site {site_cpu:.0f} ms"
-        print(f"{hosts}x{vms} {name}: {elapsed:.0f} ms, {cpu_text}", flush=True)
+        if name in rounds:
+            cost = measure(task, rounds[name], daemons, prepare, pauses_bystanders=name == "chain")
+            figures.update(cost.report(f"{hosts}x{vms}", name))
 
     apply = partial(command, "apply", str(file), "--yes")
     if "idle_cost" in rounds:
@@ -196,7 +231,8 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
     record("apply_node", apply, partial(write_file, changes.next_namespace))
     record("apply_acls", apply, partial(write_file, changes.next_web_ports))
     record("show_hosts", partial(command, "show", "hosts"))
-    record("add_port", add_port)
+    record("add_port", lambda: require_done(add_port(COMMAND_TIMEOUT)))
+    record("chain", add_port_on_its_host)
     record("change_acl", change_acl)
     # A real packet proves that the last namespace is reachable from the first host.
     ping = ("ip", "netns", "exec", "probe1", "ping", "-c", "1", "-w", "10", changes.last_namespace.ip)
@@ -213,6 +249,7 @@ def measure_ovn(
     tasks: dict[str, Callable[[], object]] = {
         "idle": lambda: None,
         "add_port": lambda: site.add_namespace(changes.next_namespace()),
+        "chain": lambda: site.add_namespace(changes.next_namespace(), awaits_all=False),
         "change_acl": lambda: site.set_web_ports(changes.next_web_ports()),
     }
     time.sleep(SETTLE_INTERVAL)
@@ -224,11 +261,8 @@ def measure_ovn(
         figures |= measure_idle(hosts, prefix="ovn_cluster_")
     for task in filter(rounds.__contains__, tasks):
         name = f"{'ovn_cluster' if members else 'ovn'}_{task}"
-        cost = measure(tasks[task], rounds[task])
-        figures |= {f"{name}_ms": cost.elapsed, f"{name}_site_cpu_ms": cost.site_cpu}
-        print(
-            f"{hosts}x{vms} {name}: {cost.elapsed:.0f} ms, CPU of the site {cost.site_cpu:.0f} ms", flush=True
-        )
+        cost = measure(tasks[task], rounds[task], site.controllers(), pauses_bystanders=task == "chain")
+        figures |= cost.report(f"{hosts}x{vms}", name)
     site.check(changes.last_namespace, changes.web_ports[-1])
     return figures
 
@@ -264,7 +298,7 @@ def main() -> None:
     )
     parser.add_argument("--tasks", nargs="+", choices=list(ROUNDS), default=list(ROUNDS), metavar="TASK")
     parser.add_argument(
-        "--rounds", type=int, help="default: 15 for apply_node, add_port and change_acl, otherwise 5"
+        "--rounds", type=int, help="default: 15 for apply_node, add_port, chain and change_acl, otherwise 5"
     )
     options = parser.parse_args()
     rounds = {task: options.rounds or ROUNDS[task] for task in options.tasks}
@@ -282,6 +316,9 @@ def main() -> None:
             if task in rounds and f"{peer}_{OVN_TASKS[task]}_ms" in results:
                 peer_ms = results[f"{peer}_{OVN_TASKS[task]}_ms"]
                 ratios[f"{task}_{label}_vs_{peer}"] = results[f"{task}_ms"] / peer_ms
+        peer_cpu = results.get("ovn_cluster_add_port_bystander_cpu_ms")
+        if peer_cpu:
+            ratios[f"bystander_cpu_{label}_vs_ovn_cluster"] = results["add_port_bystander_cpu_ms"] / peer_cpu
         if "ovn_cluster_idle_site_ms_per_s" in results:
             idle_ratio = results["idle_site_ms_per_s"] / results["ovn_cluster_idle_site_ms_per_s"]
             ratios[f"idle_cost_{label}_vs_ovn_cluster"] = idle_ratio
