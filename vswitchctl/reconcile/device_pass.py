@@ -162,6 +162,11 @@ class DevicePass:
         plan = self._state.plan(self.desired.netlink, self.desired.ovs, self.netlink, self.ovs)
         return without_held_pairs(plan, self.desired) if self.desired.faults else plan
 
+    @property
+    def adds_only_ports(self) -> bool:
+        """Check whether `add` has ports to add or to update, and all bridges are right already."""
+        return {change.kind for change in self._initial_plan.ovs_up} == {Kind.PORT}
+
     def add(self) -> None:
         """Create and update devices and ports, and wait for the OpenFlow port numbers.
 

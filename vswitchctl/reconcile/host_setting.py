@@ -95,6 +95,9 @@ class HostSetting(ABC, Generic[Key, Value]):
     awaits_removal: bool = False
     """True if a topology counts as destroyed only when its items are gone, because they affect the host."""
 
+    needs_only_bridges: bool = False
+    """True if the items can be applied while a pass is still adding the ports that they are for."""
+
     @abstractmethod
     def desired(self, inputs: SettingInputs) -> Mapping[Key, Wanted[Value]]:
         """Return the items that the host should have. Perform no I/O, because a reconcile pass may wait."""

@@ -42,6 +42,7 @@ class _Run:
     """The runner's record of one setting. Times are seconds on the monotonic clock."""
 
     setting: HostSetting[Any, Any]
+    inputs: SettingInputs | None = None
     attempt: Attempt = NO_ATTEMPT
     generations: Mapping[str, int] = field(default_factory=dict)
     """The generations of the topologies at the last attempt."""
@@ -79,7 +80,6 @@ class SettingRunner(Watcher):
         self._request_pass = request_pass
         self._lock = threading.Lock()
         self._scheduler = Worker("schedule the settings of the host", self._schedule)
-        self._inputs: SettingInputs | None = None
         self._next_comparison = math.inf
         self._awaited = set[_Run]()
         """The settings for which the sync status of some topology is waiting."""
@@ -98,15 +98,24 @@ class SettingRunner(Watcher):
             thread = run.thread
             if thread is not None:
                 thread.join()
-            if self._inputs is not None:
+            if run.inputs is not None:
                 try:
-                    run.setting.leave(self._inputs)
+                    run.setting.leave(run.inputs)
                 except (VswitchctlError, OSError) as error:
                     LOG.warning("cannot update %s: %s", run.setting.name, error)
 
     def attempts(self) -> dict[type, Attempt]:
         """Return the last attempt of each setting, by the setting's class."""
         return {type(run.setting): run.attempt for run in self._runs}
+
+    def start_early(self, inputs: SettingInputs) -> None:
+        """Start the settings that need only bridges, while the running pass waits for its new ports."""
+        with self._lock:
+            for run in self._runs:
+                if run.setting.needs_only_bridges:
+                    run.inputs = inputs
+            self._next_comparison = time.monotonic()
+        self._scheduler.wake()
 
     def judge(self, inputs: SettingInputs, outcomes: Mapping[str, Outcome]) -> dict[str, Outcome]:
         """Take the inputs from a reconcile pass, and return its outcomes with the state of the settings.
@@ -129,7 +138,8 @@ class SettingRunner(Watcher):
         waiting: dict[Owner, Problem] = {}
         known_problems: list[tuple[Owner, Problem]] = []
         with self._lock:
-            self._inputs = inputs
+            for run in self._runs:
+                run.inputs = inputs
             self._awaited = set()
             for run, items in wanted.items():
                 known_problems += _owned_problems(run.attempt, items)
@@ -189,14 +199,11 @@ class SettingRunner(Watcher):
         """Start the settings that have work, and return the seconds until the next one may have some."""
         now = time.monotonic()
         with self._lock:
-            inputs = self._inputs
             is_comparing = now >= self._next_comparison
             if is_comparing:
                 self._next_comparison = math.inf
-            idle = [run for run in self._runs if run.thread is None]
-        if inputs is None:
-            return None
-        for run in idle:
+            idle = [(run, run.inputs) for run in self._runs if run.thread is None and run.inputs is not None]
+        for run, inputs in idle:
             if now >= run.next_poll:
                 run.next_poll = now + run.setting.peek()
             if is_comparing or now >= min(run.next_check, run.next_poll):
@@ -259,7 +266,7 @@ class SettingRunner(Watcher):
                 run.attempt = attempt
             run.next_poll = now + poll_delay
             run.thread = None
-            if inputs is not self._inputs or run.has_drifted:  # More work may have arrived meanwhile.
+            if inputs is not run.inputs or run.has_drifted:  # More work may have arrived meanwhile.
                 delay = 0 if run in self._awaited else SETTLE_SECONDS
                 self._next_comparison = min(self._next_comparison, now + delay)
             affects_status = (run in self._awaited and has_new_attempt) or run.unremoved != unremoved_before

@@ -61,10 +61,12 @@ class Host:
         self.runner = SettingRunner(settings, self.requested.set)
         self.runner.start()
 
+    def inputs(self) -> SettingInputs:
+        return SettingInputs("hv1", {"lan": Stored(TOPOLOGY, self.generation, {})}, DesiredState(), None)
+
     def reconcile(self) -> Outcome:
         self.requested.clear()
-        inputs = SettingInputs("hv1", {"lan": Stored(TOPOLOGY, self.generation, {})}, DesiredState(), None)
-        outcomes = self.runner.judge(inputs, {"lan": Outcome(self.generation, True, {}, {})})
+        outcomes = self.runner.judge(self.inputs(), {"lan": Outcome(self.generation, True, {}, {})})
         self.runner.passed(Pass(), Pass(), PassChanges())
         return outcomes["lan"]
 
@@ -97,6 +99,34 @@ def test_a_topology_is_in_sync_only_after_its_items_are_applied(host_with):
     table.wanted = {"a": 5}
     assert not host.reconcile().verified
     assert host.next_outcome().verified and table.actual == {"a": 5}
+
+
+class EarlyTable(Table):
+    needs_only_bridges = True
+
+
+def test_a_setting_that_needs_only_bridges_is_applied_during_the_pass(host_with):
+    early = EarlyTable(a=1)
+    late = Table(b=2)
+    host = host_with(late, early)
+    host.runner.start_early(host.inputs())
+    until(lambda: host.runner.attempts()[EarlyTable].wanted, "the item is applied")
+    assert not late.differences
+    late.wanted = {}
+    assert host.reconcile().verified
+    assert early.differences == [{"a": 1}]
+
+
+def test_a_topology_waits_for_an_early_setting_that_outlasts_the_pass(host_with):
+    table = EarlyTable(a=1)
+    table.may_apply.clear()
+    host = host_with(table)
+    host.runner.start_early(host.inputs())
+    until(lambda: table.differences, "the setting has started")
+    assert not host.reconcile().verified
+    table.may_apply.set()
+    assert host.next_outcome().verified
+    assert table.differences == [{"a": 1}]
 
 
 def test_a_change_without_an_edit_is_applied_and_needs_no_pass(host_with):

@@ -11,6 +11,7 @@ from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import StandingLimits, create_sharing
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.state.changes import Kind
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
@@ -42,6 +43,7 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
 
     name = "the connection limits"
     check_interval = UPDATE_INTERVAL
+    needs_only_bridges = True
 
     def __init__(self, appctl: Callable[..., str], mode: str = "auto") -> None:
         self._appctl = appctl
@@ -79,8 +81,8 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
-        """Check for any change of the switch, except for the flows of an edited ACL."""
-        return bool(pass_changes.changes or pass_changes.flows)
+        """Check for a changed bridge or a full update of the flows, which may mean a new datapath."""
+        return bool(pass_changes.flows) or any(change.kind is Kind.BRIDGE for change in pass_changes.changes)
 
     def poll(self) -> float:
         try:

@@ -36,6 +36,7 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
     """Gives the zones of each topology with NAT a timeout policy in Open vSwitch's database."""
 
     name = "the timeouts of NAT"
+    needs_only_bridges = True
     check_interval = 30.0  # The daemon is not notified if another program changes the timeouts.
 
     def __init__(self, ovs: Ovs) -> None:
