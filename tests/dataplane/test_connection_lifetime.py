@@ -143,7 +143,7 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
     monkeypatch.setattr(nat_standby, "time", clock)
     router = Holder(Owner("site", "routers/edge"))
     loop = SimpleNamespace(snapshot=lambda: Snapshot(holders=InstalledHolders({1: router})))
-    standby = nat_standby.NatStandby(dict, loop, None, None)
+    standby = nat_standby.NatStandby(loop, None, None)
     rules = SimpleNamespace(has=lambda _: True)
     local = nat_standby.LocalRouter(router, 1, SimpleNamespace(floating=()), None, rules)
     copy = nat_standby._Copy("hv1", rules=rules)

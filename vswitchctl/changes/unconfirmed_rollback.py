@@ -12,10 +12,9 @@ from vswitchctl.errors import Forbidden, NotFound, Outdated, VswitchctlError
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.interruptions import InterruptionView
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
@@ -46,11 +45,10 @@ class Store(Protocol):
     def unconfirmed(self) -> Collection[Unconfirmed]: ...
 
 
-class UnconfirmedChanges(Worker, Watcher):
+class UnconfirmedChanges(DatabaseWorker):
     """A background worker that rolls back changes whose confirmation deadline has passed.
 
-    Each topology change triggers a reconcile pass, which wakes the worker. Any host may attempt the rollback,
-    and the database accepts the first attempt.
+    Any host may attempt the rollback, and the database accepts the first attempt.
     """
 
     def __init__(
@@ -74,10 +72,6 @@ class UnconfirmedChanges(Worker, Watcher):
         self._journal = journal
         self._handled: frozenset[Unconfirmed] = frozenset()
         self._last_error = ""
-
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker after each reconcile pass."""
-        self.wake()
 
     def _look(self) -> float:
         """Roll back the expired changes, and return the number of seconds until the next check."""

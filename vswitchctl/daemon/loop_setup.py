@@ -58,22 +58,13 @@ class ChangeNotifier:
         """Wakes the worker that hands migrating VMs over to their new hosts."""
         self._has_head_start = False
         self._subscribers: tuple[Callable[[], None], ...] = ()
-        self._device_subscribers: tuple[Callable[[], None], ...] = ()
 
     def installed_holders(self) -> InstalledHolders:
         """Return the holders that the loop has installed. There are none before the loop exists."""
         return InstalledHolders() if self.loop is None else self.loop.snapshot().holders
 
     def subscribe(self, wake: Callable[[], None]) -> None:
-        """Register a callback that runs when the host's state or the intent database changes.
-
-        Changes of OpenFlow flows do not trigger the callback.
-        """
-        self.subscribe_to_vms(wake)
-        self._device_subscribers += (wake,)
-
-    def subscribe_to_vms(self, wake: Callable[[], None]) -> None:
-        """Register a callback that runs only when libvirt or the intent database reports a change."""
+        """Register a callback that runs when libvirt or the intent database reports a change."""
         self._subscribers += (wake,)
 
     def notify(self) -> None:
@@ -83,15 +74,9 @@ class ChangeNotifier:
         self.notify_workers()
 
     def notify_devices(self, bridge: str | None = None) -> None:
-        """Tell the reconcile loop, and the workers that watch devices, that the host's state has changed.
-
-        Pass `bridge` if only that bridge's flows have changed, which wakes no worker.
-        """
+        """Tell the reconcile loop that the host's state has changed, or only the flows of `bridge`."""
         if self.loop is not None:
             self.loop.mark(bridge)
-        if bridge is None:
-            for wake in self._device_subscribers:
-                wake()
 
     def notify_workers(self) -> None:
         """Wake the background workers but not the reconcile loop, for example when a migration starts."""

@@ -47,6 +47,7 @@ from vswitchctl.pki.tokens import TokenService
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, create_feature_workers
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Watcher
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.settings import Settings
 from vswitchctl.vms.migration.arrived_vms import ArrivedVms
 from vswitchctl.vms.migration.coordinator import MigrationCoordinator
@@ -93,8 +94,6 @@ def serve_api(
         appctl=appctl,
         state_dir=settings.state_dir,
         record_event=journal.record,
-        subscribe=notifier.subscribe,
-        subscribe_to_vms=notifier.subscribe_to_vms,
     )
     coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
     # The monitor and `host` need each other. The lambda runs only after all names have been assigned.
@@ -122,7 +121,6 @@ def serve_api(
     )
     fault_events: FaultEvents = FaultEvents(host.fault_detectors, journal, instruments, problem_monitor.wake)
     notifier.hand_over = coordinator.wake
-    notifier.subscribe_to_vms(maintenance.wake)
     workers: list[BackgroundWorker] = [
         coordinator,
         *create_feature_workers(context),
@@ -147,6 +145,8 @@ def serve_api(
         stack.callback(worker.close)
         if isinstance(worker, Watcher):
             loop.watch(worker)
+        if isinstance(worker, DatabaseWorker):
+            notifier.subscribe(worker.wake)
         worker.start()
     if started_by_systemd():  # The service has started the timer of the backups.
         with suppress(OSError):  # A full run directory must not keep the daemon from starting.

@@ -17,9 +17,9 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Link, link_name
 from vswitchctl.pipeline.punt import PacketOut
-from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.runtime.worker import Worker
+from vswitchctl.reconcile.handle import LoopActions, LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.reconcile.workers import Input, PassWorker
 
 ANNOUNCE_INTERVAL: Final = 2.0
 """RFC 5227 section 1.1 prescribes two announcements that are this many seconds apart."""
@@ -70,23 +70,26 @@ class AnnouncementSource(ABC, Generic[Subject]):
     name: ClassVar[str]
     """This name identifies the announcer's background task in the log."""
     is_rate_limited: ClassVar[bool] = False
+    reads: ClassVar[Sequence[Input]]
+    """The fields of the last pass that `find_new` gets. See `PassWorker`."""
 
-    @abstractmethod
-    def is_affected(self, before: Pass, after: Pass) -> bool:
-        """Check whether a reconcile pass may require new announcements.
+    def forget_outdated(self, before: Pass, after: Pass) -> bool:
+        """Forget the announcements that a pass has made obsolete, and return whether there were any.
 
-        This method runs in the thread of the reconcile loop, so it must return quickly.
+        This method runs in the thread of the reconcile loop, so it sees every pass and must return quickly.
         """
+        return False
 
     @abstractmethod
     def find_new(self, last_pass: Pass) -> Iterable[Announcement[Subject]]:
-        """Yield the announcements that have become necessary since the last call. May raise Unreachable."""
+        """Yield the announcements that have become necessary since the last call."""
 
     @abstractmethod
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[Subject]:
         """Return a function that builds the frames, such as gratuitous ARP, that announce an address.
 
-        This method is called again for each batch of frames, because a VM or port may have moved.
+        This method is called again for each batch of frames, because a VM or port may have moved. It
+        gets the whole pass, because what it reads never makes an announcement due.
         """
 
 
@@ -108,7 +111,7 @@ class _Schedule(Generic[Subject]):
         self.unsent = list(self.announcement.subjects)
 
 
-class Announcer(Worker, Watcher, Generic[Subject]):
+class Announcer(PassWorker, Generic[Subject]):
     """Sends and repeats the address announcements, such as gratuitous ARP, of one feature.
 
     Each announcer has its own thread, so that a feature which scans a large topology cannot delay the
@@ -121,27 +124,29 @@ class Announcer(Worker, Watcher, Generic[Subject]):
         source: AnnouncementSource[Subject],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        super().__init__(source.name, self.send_due)
-        self._loop = loop
+        self.reads = source.reads
+        super().__init__(source.name, self.send_due, loop)
+        self._read_whole = loop.snapshot
         self._source = source
         self._clock = clock
         self._schedules: list[_Schedule[Subject]] = []
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if self._source.is_affected(before, after):
+        if self._source.forget_outdated(before, after):
             self.wake()
+        super().passed(before, after, pass_changes)
 
     def send_due(self) -> float | None:
         """Send a batch of due announcements, and return the seconds until the next batch.
 
         Returns None if no announcements remain. Raises Unreachable.
         """
-        last_pass = self._loop.snapshot().last_pass
+        last_pass = self._read_inputs().last_pass
         self._schedules.extend(_Schedule(new, self._clock()) for new in self._source.find_new(last_pass))
         self._schedules = [schedule for schedule in self._schedules if schedule.announcement.is_wanted()]
         budget = MAX_COPIES if self._source.is_rate_limited else inf
         shortest_wait = BATCH_INTERVAL if self._source.is_rate_limited else 0.0
-        build_frames = self._source.frame_builder(last_pass)
+        build_frames = self._source.frame_builder(self._read_whole().last_pass)
         for schedule in self._schedules:
             if schedule.due > self._clock():
                 continue
@@ -156,7 +161,7 @@ class Announcer(Worker, Watcher, Generic[Subject]):
         return max(next_due - self._clock(), shortest_wait)
 
 
-def announce_now(loop: LoopHandle, frames: Iterable[Frames]) -> int:
+def announce_now(loop: LoopActions, frames: Iterable[Frames]) -> int:
     """Send frames once in the caller's thread, and return how many count towards the rate limit."""
     total = 0
     for bridge, packets, copies in frames:

@@ -23,7 +23,7 @@ from vswitchctl.reconcile.snapshot import SubmittedFacts
 class BackgroundWorker(Protocol):
     """A background task with its own thread.
 
-    To be notified after each reconcile pass, the task must also inherit from `Watcher`.
+    To follow changes, the task must inherit from `PassWorker` or `DatabaseWorker`.
     """
 
     def start(self) -> None: ...
@@ -43,16 +43,6 @@ class RuntimeContext:
     state_dir: Path
     """The directory for files that must survive a reboot."""
     record_event: Callable[[NewEvent], object]
-    subscribe: Callable[[Callable[[], None]], None]
-    """Register a callback that runs when libvirt, a network device or a database reports a change.
-
-    This lets a worker react without waiting for the next reconcile pass. The callback must not block.
-    """
-    subscribe_to_vms: Callable[[Callable[[], None]], None]
-    """Register a callback for libvirt and the intent database alone.
-
-    Prefer it for a worker that reads no devices, because each new port causes several events of devices.
-    """
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,21 +19,29 @@ from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity
 
 
-class LoopHandle(Protocol):
-    """The reconcile loop of a host or of a remote switch. Any thread may call these methods."""
+class LoopActions(Protocol):
+    """The part of a reconcile loop through which a worker acts. It reveals nothing of the loop's state."""
 
     host: str
+    openflow: OpenFlowDriver
+
+    def submit(self, fact: Fact[Value], value: Value) -> None:
+        """Store a background worker's result, and request a reconcile pass if the result has changed."""
+
+    def at(self, bridge: str) -> LoopHandle:
+        """Return the reconcile loop of the host or remote switch that contains `bridge`."""
+
+
+class LoopHandle(LoopActions, Protocol):
+    """The reconcile loop of a host or of a remote switch. Any thread may call these methods."""
+
     netlink: Netlink
     ovs: Ovs
-    openflow: OpenFlowDriver
     domains: LibvirtDriver | None
     preview: Preview
 
     def snapshot(self) -> Snapshot:
         """Return the current state of the reconcile loop, without I/O and without waiting for a pass."""
-
-    def submit(self, fact: Fact[Value], value: Value) -> None:
-        """Store a background worker's result, and request a reconcile pass if the result has changed."""
 
     def mark(self, bridge: str | None = None) -> None:
         """Request a reconcile pass. If a bridge is given, the pass reads that bridge's flows again."""
@@ -60,9 +68,6 @@ class LoopHandle(Protocol):
     @property
     def remote(self) -> RemoteLoops | None:
         """Return the reconcile loops of remote switches, or None if this is a remote switch's own loop."""
-
-    def at(self, bridge: str) -> LoopHandle:
-        """Return the reconcile loop of the host or remote switch that contains `bridge`."""
 
     def hangs(self) -> dict[str, Activity]:
         """Return the stuck step of each hanging reconcile loop, keyed by host or remote switch."""

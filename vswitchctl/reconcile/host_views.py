@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.runtime.memo import with_only_fields
 
 
@@ -13,7 +15,7 @@ class HostView(Stored):
     """A stored topology without its ACLs, its groups and most remote endpoints. It is equal only to itself.
 
     It has the fields of `_select_fields`, and the `generation` in which one of them last changed. Reading any
-    other field raises AttributeError. `zones` has only the zones of routers.
+    other field raises AttributeError.
     """
 
     __slots__ = ()
@@ -23,11 +25,11 @@ class HostView(Stored):
 
 
 def _select_fields(stored: Stored, layout: Topology) -> dict[str, object]:
-    routers = map(Section.ROUTERS.id, layout.routers)
+    zone_users = (*index_nodes(layout).interfaces, *map(Section.ROUTERS.id, layout.routers))
     return {
         "topology": layout,
         "tags": stored.tags,
-        "zones": {router: stored.zones[router] for router in routers if router in stored.zones},
+        "zones": {user: stored.zones[user] for user in zone_users if user in stored.zones},
         "home": stored.home,
         "failed": stored.failed,
         "maintenance": stored.maintenance,
@@ -40,13 +42,15 @@ def layout_view(stored: Stored, desired: DesiredState) -> Topology:
     return desired.views.get(stored.topology.name, stored.topology)
 
 
-def select_views(intent: Intent, desired: DesiredState, former: Intent) -> Intent:
-    """Return the view of each topology, and reuse the `former` views that are still right."""
-    views = {}
+def select_views(intent: Intent, desired: DesiredState, last: Pass) -> Intent:
+    """Return the view of each topology, and reuse the views of the last pass that are still right."""
+    views = dict[str, Stored]()
     for name, stored in intent.items():
-        fields = _select_fields(stored, layout_view(stored, desired))
-        view = former.get(name)
-        if view is None or fields != {field: getattr(view, field) for field in fields}:
-            view = with_only_fields(HostView, {**fields, "generation": stored.generation})
+        layout = layout_view(stored, desired)
+        view = last.views.get(name)
+        if view is None or view.topology is not layout or last.intent[name] is not stored:
+            fields = _select_fields(stored, layout)
+            if view is None or fields != {field: getattr(view, field) for field in fields}:
+                view = with_only_fields(HostView, {**fields, "generation": stored.generation})
         views[name] = view
     return views

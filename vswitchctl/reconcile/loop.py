@@ -400,7 +400,8 @@ class Loop:
                 self.state.release_uplinks()
             raise
         intent = {name: stored for name, stored in full_intent.items() if stored.concerns(self.host)}
-        for name in self._edited_topologies(intent):
+        edited = self._edited_topologies(intent)
+        for name in edited:
             self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
         if self.remote is not None:
             self.remote.follow(full_intent)
@@ -411,6 +412,8 @@ class Loop:
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
         declared_zones = self._declared_zones(self.host, *map(numbered_graph, intent.values()))
         self.zones.follow(declared_zones, set(devices.desired.faults))
+        if self._settings is not None and edited and devices.adds_only_ports:
+            self._settings.start_early(SettingInputs(self.host, intent, devices.desired, devices.netlink))
         self._apply_changes(intent, devices, flows)
         self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
@@ -425,7 +428,7 @@ class Loop:
             domains=None if self.domains is None else self.domains.read(),
             foreign_flows=self.replica.count_foreign(),
             intent=full_intent,
-            views=select_views(full_intent, devices.desired, self._pass.views),
+            views=select_views(full_intent, devices.desired, self._pass),
         )
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)

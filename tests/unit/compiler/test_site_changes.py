@@ -42,7 +42,7 @@ def test_changes_give_the_result_of_the_unreduced_layout(seed: int, monkeypatch:
     compiler = Compiler(apps)
     for stored, facts in random_versions(seed, 15):
         with monkeypatch.context() as patch:
-            patch.setattr(layout_parts, "_select_nodes", lambda layout, _: layout)
+            patch.setattr(layout_parts, "with_only_nodes", lambda layout, _: layout)
             complete = compile_topology(stored, facts, apps)
         assert compiler.compile({"site": stored}, facts) == complete
 

@@ -51,13 +51,11 @@ class LargeNetwork(AnnouncementSource[int]):
     """Announces three subjects, each of which uses half of the rate limit."""
 
     name = "announcements in a large network"
+    reads = ("last_pass.views",)
     is_rate_limited = True
 
     def __init__(self) -> None:
         self._new = iter([Announcement([1, 2, 3], intervals=(2.0,), is_wanted=lambda: True)])
-
-    def is_affected(self, before: Pass, after: Pass) -> bool:
-        return True
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[int]]:
         return self._new

@@ -15,6 +15,7 @@ from vswitchctl.reconcile.feature_hooks import (
     create_host_settings,
 )
 from vswitchctl.reconcile.host_setting import HostSetting
+from vswitchctl.reconcile.workers import DatabaseWorker, PassWorker
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
 from vswitchctl.vms.recovery.service import Recovery
@@ -29,16 +30,13 @@ def feature_subclasses(base: type) -> set[type]:
 
 
 def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_path: Path) -> None:
-    subscribers = []
     context = RuntimeContext(
-        loop=SimpleNamespace(host="hv1"),
+        loop=SimpleNamespace(host="hv1", snapshot=None),
         store=SimpleNamespace(read=dict, watch_unsaved=print, end_obsolete_holds=print),
         peers=None,
         appctl=None,
         state_dir=tmp_path,
         record_event=print,
-        subscribe=subscribers.append,
-        subscribe_to_vms=subscribers.append,
     )
     created = [type(worker) for worker in create_feature_workers(context)]
     # The recovery workers share their observations with the API, so the API's service creates them.
@@ -47,9 +45,9 @@ def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_pat
     # The same applies to the worker that keeps the audit records.
     audit = AuditService(context.store, context.store, context.loop, None, None, tmp_path)
     created.append(type(audit.recorder))
-    assert set(created) >= feature_subclasses(Worker) > set()
+    for base in Worker, PassWorker, DatabaseWorker:
+        assert set(created) >= feature_subclasses(base) > set()
     assert created.count(Announcer) == len(feature_subclasses(AnnouncementSource)) > 0
-    assert subscribers
 
 
 def test_the_hooks_create_every_host_setting(tmp_path: Path) -> None:

@@ -26,6 +26,7 @@ from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.reconcile.device_pass import DevicePass
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.queries.number_holders import holder_of
 from vswitchctl.vms.migration.incoming_connections import ConnectionReceiver
 
@@ -53,8 +54,8 @@ def test_a_zone_that_no_flow_has_used_is_not_searched_for_revoked_connections(mo
     monkeypatch.setattr(f"{module}.bridge_by_datapath", lambda _: {"netdev": "br"})
     monkeypatch.setattr(f"{module}.dump_connections", lambda zones, *_, **__: searched.extend(zones) or [])
     holders = InstalledHolders({2: holder_of(topology, "interfaces/e1:i")})
-    snapshot = SimpleNamespace(holders=holders, last_pass=SimpleNamespace(desired=DesiredState()))
-    worker = RevokedConnections(dict, SimpleNamespace(snapshot=lambda: snapshot, openflow=None), None)
+    snapshot = Snapshot(holders=holders)
+    worker = RevokedConnections(SimpleNamespace(snapshot=lambda: snapshot, openflow=None), None)
     worker._end(Stored(topology, 1, {}), {1: "e0:i", 2: "e1:i"})
     assert searched == [2]
 
@@ -93,11 +94,10 @@ def test_the_events_of_devices_wake_no_worker_that_follows_only_the_vms():
     woken = []
     notifier = ChangeNotifier()
     notifier.loop = SimpleNamespace(mark=lambda *_: woken.append("loop"))
-    notifier.subscribe(partial(woken.append, "devices"))
-    notifier.subscribe_to_vms(partial(woken.append, "VMs"))
+    notifier.subscribe(partial(woken.append, "VMs"))
     for notify, expected in (
-        (notifier.notify, ["loop", "devices", "VMs"]),
-        (notifier.notify_devices, ["loop", "devices"]),
+        (notifier.notify, ["loop", "VMs"]),
+        (notifier.notify_devices, ["loop"]),
         (partial(notifier.notify_devices, "br0"), ["loop"]),
     ):
         woken.clear()

@@ -272,13 +272,16 @@ def test_connections_are_checked_after_the_pass_that_removes_a_member(
     passes = Passes()
     checked = list[str | None]()
     loop: Any = SimpleNamespace(host="", snapshot=passes.snapshot)
-    revoked = RevokedConnections(lambda: intent, loop, loop)
+    revoked = RevokedConnections(loop, loop)
     monkeypatch.setattr(revoked, "_end_translated", lambda stored, _: checked.append(inner(stored.topology)))
-    monkeypatch.setattr(revoked, "wake", revoked._look)
+    monkeypatch.setattr(revoked, "wake", revoked._run_work)
+    revoked.wake()
 
     def finish_pass() -> None:
         before = passes.state.last_pass
-        passes.publish(Pass(outcomes=outcomes(intent, {}, {}, {}, {})))
+        passes.publish(
+            Pass(outcomes=outcomes(intent, {}, {}, {}, {}), intent=dict(intent), views=dict(intent))
+        )
         revoked.passed(before, passes.state.last_pass, PassChanges())
 
     finish_pass()

@@ -16,9 +16,8 @@ from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.state.resources import DesiredState, NamespaceSpec
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.snapshot import Fact
-from vswitchctl.runtime.worker import Worker
+from vswitchctl.reconcile.snapshot import Fact, Snapshot
+from vswitchctl.reconcile.workers import PassWorker, query
 
 
 class NamedNamespace(NamedTuple):
@@ -51,25 +50,27 @@ def joined_namespaces(desired: DesiredState) -> dict[str, NamespaceSpec]:
     return {name: spec for name, spec in desired.netlink.namespaces.items() if spec.external}
 
 
-class NamespaceOrigins(Worker, Watcher):
+@query
+def _joined(_: LoopHandle, snapshot: Snapshot) -> set[NamedNamespace]:
+    found = map(identify, joined_namespaces(snapshot.last_pass.desired))
+    return {namespace for namespace in found if namespace is not None}
+
+
+class NamespaceOrigins(PassWorker):
     """Looks once into each new external namespace. The results outlast a restart of the daemon."""
 
+    reads = (_joined,)
+
     def __init__(self, loop: LoopHandle, run_dir: Path) -> None:
-        super().__init__("search for the programs of external namespaces", self._update)
-        self._loop = loop
+        super().__init__("search for the programs of external namespaces", self._update, loop)
         path = run_dir / HOLDERS_DIRECTORY / "external-namespaces.json"
         self._file = SavedModel(path, _Saved, "a restarted daemon may overlook a container that has ended")
         saved = self._file.read()
         self._had_process = {} if saved is None else dict(saved.had_process)
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if self._had_process or joined_namespaces(after.desired):
-            self.wake()
-
     def _update(self) -> None:
         had_process = {one: found for one, found in self._had_process.items() if identify(one.name) == one}
-        joined = joined_namespaces(self._loop.snapshot().last_pass.desired)
-        new = [one for one in map(identify, joined) if one is not None and one not in had_process]
+        new = self._read_inputs().fact(_joined) - had_process.keys()
         processes = find_processes(one.name for one in new)
         had_process.update({one: one.name in processes for one in new})
         self._had_process = had_process

@@ -11,7 +11,6 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import RetryableError
 from vswitchctl.model.views.events import NewEvent
-from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
 
@@ -31,7 +30,7 @@ PROBE_TIMEOUT = scaled(1.0)
 """The daemon waits this many seconds for the result of a probe that confirms a suspected fault."""
 
 
-class FaultEvents(Worker, Watcher):
+class FaultEvents(Worker):
     """A background worker that runs the fault detectors and records their results as events.
 
     It calls `on_change` when a lasting fault has begun or ended.

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import cache, partial
 from itertools import groupby
@@ -26,18 +26,18 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
 from vswitchctl.model.state.dns_rules import name_number, number_in_label
-from vswitchctl.model.state.intent import Intent, Stored, nodes_at
+from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.reachability.addresses import parse_address, subnets, version_of
 from vswitchctl.reachability.rulings import Rulings
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import zone_claims
 from vswitchctl.topology.queries.traffic_classes import ECHO
@@ -162,33 +162,35 @@ def _bits_by_name_number(rulings: Rulings) -> dict[int, int]:
     return numbered
 
 
-class RevokedConnections(Worker, Watcher):
+class RevokedConnections(PassWorker):
     """A thread-safe worker that ends the connections which a topology no longer allows.
 
     The worker runs after a topology was edited, and after VMs have joined or left its networks.
     """
 
-    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
-        super().__init__("revoked connections", self._look)
-        self._read = read
-        self._loop = loop
+    reads = (
+        "last_pass.intent",
+        "last_pass.views",
+        "last_pass.outcomes",
+        "last_pass.desired.ovs.bridges",
+        "holders.zones",
+    )
+
+    def __init__(self, loop: LoopHandle, appctl: Unixctl) -> None:
+        super().__init__("revoked connections", self._look, loop)
         self._appctl = appctl
         self._seen: dict[str, Stored] = {}
-
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker if the reconcile pass has applied a new version of a topology."""
-        if _versions(before) != _versions(after):
-            self.wake()
 
     def _look(self) -> None:
         """End denied connections, and connections with an outdated NAT translation.
 
         The worker tries again if this method raises Unreachable or ApplyError.
         """
-        applied = _versions(self._loop.snapshot().last_pass)
+        last_pass = self._read_inputs().last_pass
+        applied = _versions(last_pass)
         intent = {
             name: stored
-            for name, stored in self._read().items()
+            for name, stored in last_pass.intent.items()
             if applied.get(name) == (stored.generation, stored.joined_nics)
         }
         for name in self._seen.keys() - applied.keys():
@@ -196,16 +198,16 @@ class RevokedConnections(Worker, Watcher):
         # An ExitStack runs all callbacks even if one raises, so a failing topology cannot block the others.
         with ExitStack() as checks:
             for name, stored in intent.items():
-                checks.callback(self._check, name, stored)
+                checks.callback(self._check, name, stored, last_pass.views[name])
 
-    def _check(self, name: str, stored: Stored) -> None:
+    def _check(self, name: str, stored: Stored, view: Stored) -> None:
         previous = self._seen.get(name)
         before = None if previous is None else previous.topology
         is_edited = previous is None or previous.generation != stored.generation
         has_other_vms = previous is not None and previous.joined_nics != stored.joined_nics
         acls_may_differ = is_edited or (has_other_vms and _has_joining_peers(stored.topology))
         if acls_may_differ:
-            zones = zones_by_acls(stored, self._loop.host)
+            zones = zones_by_acls(view, self._loop.host)
             self._end(stored, find_tightened_zones(before, stored.topology, zones))
         if is_edited or has_other_vms:
             self._end_translated(stored, before)
@@ -213,7 +215,7 @@ class RevokedConnections(Worker, Watcher):
 
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         """Block the connections that the ACLs deny. `zones` maps the zones to search to their interfaces."""
-        snapshot = self._loop.snapshot()
+        snapshot = self._read_inputs()
         # A zone that no flow has used, as for a VM that has never run here, is flushed before its first use.
         zones = {zone: end for zone, end in zones.items() if zone in snapshot.holders.zones}
         if not zones:
@@ -244,7 +246,7 @@ class RevokedConnections(Worker, Watcher):
             routers[zone] = name, translations
         if not routers or not nodes_at(stored, self._loop.host):
             return
-        bridges = self._loop.snapshot().last_pass.desired.ovs.bridges
+        bridges = self._read_inputs().last_pass.desired.ovs.bridges
         for datapath, bridge in bridge_by_datapath(bridges).items():
             table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)

@@ -8,7 +8,7 @@ from vswitchctl.features.conntrack.zone_limits import ConnectionLimits
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 
 HOOKS = RuntimeHooks(
-    workers=lambda context: [RevokedConnections(context.store.read, context.loop, context.appctl)],
+    workers=lambda context: [RevokedConnections(context.loop, context.appctl)],
     settings=lambda context: [
         ConnectionLimits(context.appctl, context.connection_limits),
         SmallFragments(context.appctl),

@@ -10,26 +10,25 @@ import threading
 import time
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from math import inf
+from pathlib import Path as FilePath
 
-from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.election import Contest, ids_of, is_established, penalty, reports_unfit
 from vswitchctl.features.lan.inside_networks import lacking_inside_networks
 from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
 from vswitchctl.features.lan.saved_elections import ElectionFile
-from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats
+from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, list_seats
 from vswitchctl.features.lan.stopped_standbys import STOPPED_STANDBYS
 from vswitchctl.features.lan.uplink_timers import UplinkTimers
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.gateways import LISTEN_FIRST, Election, Standing, UplinkElection, find_election
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
-from vswitchctl.reconcile.feature_hooks import RuntimeContext
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
-from vswitchctl.runtime.worker import Worker
+from vswitchctl.reconcile.workers import PassWorker, query
 
 
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
@@ -127,13 +126,21 @@ def _active_networks(seat: Seat, snapshot: Snapshot) -> frozenset[str]:
     return frozenset(network for network in seat.contests if Section.NETWORKS.id(network) in entities)
 
 
-class Elector(Worker, Watcher):
+@query
+def _sessions(loop: LoopHandle, snapshot: Snapshot) -> frozenset[str]:
+    """Return the bridges that have an OpenFlow session now."""
+    bridges = snapshot.last_pass.desired.ovs.bridges
+    return frozenset(bridge for bridge in bridges if loop.at(bridge).openflow.connected(bridge))
+
+
+class Elector(PassWorker):
     """A thread-safe worker that publishes `ELECTIONS`, and saves them for the next daemon."""
 
-    def __init__(self, context: RuntimeContext) -> None:
-        super().__init__("election of gateways", self._update)
-        self._loop = context.loop
-        self._file = ElectionFile(context.state_dir)
+    reads = (*SEAT_INPUTS, "last_pass.stale", REACH, STOPPED_STANDBYS, _sessions)
+
+    def __init__(self, loop: LoopHandle, state_dir: FilePath) -> None:
+        super().__init__("election of gateways", self._update, loop)
+        self._file = ElectionFile(state_dir)
         self._timers: dict[SeatKey, UplinkTimers] = {}
         self._lock = threading.Lock()
         self._connected_bridges = frozenset[str]()
@@ -141,11 +148,6 @@ class Elector(Worker, Watcher):
         self._queued_interruptions = deque[PortKey]()
         self._interrupted_ports = set[PortKey]()
         self._is_first_update = True
-        context.subscribe(self._wake_if_seated)
-
-    def _wake_if_seated(self) -> None:
-        if self._timers:
-            self.wake()
 
     def begins(self) -> None:
         """Update the elections before a pass if a bridge has lost its session.
@@ -153,32 +155,33 @@ class Elector(Worker, Watcher):
         A restarted Open vSwitch has lost its connections, so this host must step back before the pass
         installs the flows again.
         """
-        if not all(map(self._is_connected, self._connected_bridges)):
-            with self._lock, suppress(Unreachable):
-                self._elect_all(self._loop.snapshot())
+        if self._connected_bridges and not self._connected_bridges <= self._read_inputs().fact(_sessions):
+            with self._lock:
+                self._elect_all(self._read_inputs())
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._queued_interruptions.extend(_interrupted_heartbeats(after, pass_changes))
-        if self._is_first_update or self._timers or (after.ovs is not None and after.ovs.heard):
+        if self._queued_interruptions:
             self.wake()
+        super().passed(before, after, pass_changes)
 
     def _update(self) -> float | None:
         with self._lock:
-            snapshot = self._loop.snapshot()
+            snapshot = self._read_inputs()
             if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
                 return None
             return self._elect_all(snapshot)
 
     def _elect_all(self, snapshot: Snapshot) -> float | None:
         """Publish the elections, and return the seconds until a timer ends."""
-        intent = self._loop.read_intent()
+        intent = snapshot.last_pass.views
         all_seats = list(list_seats(intent, self._loop.host))
         seats_by_topology: dict[str, list[Seat]] = {}
         for seat in all_seats:
             seats_by_topology.setdefault(seat.uplink.topology, []).append(seat)
         now = time.monotonic()
         bridges = {seat.uplink.port.bridge for seat in all_seats}
-        connected = frozenset(filter(self._is_connected, bridges))
+        connected = snapshot.fact(_sessions) & bridges
         # Take the entries one by one, because the thread of the reconcile loop may append more meanwhile.
         queued = self._queued_interruptions
         self._interrupted_ports = {queued.popleft() for _ in range(len(queued))}
@@ -270,7 +273,7 @@ class Elector(Worker, Watcher):
         before = seat.state(snapshot)
         ovs = snapshot.last_pass.ovs
         has_port = ovs is not None and seat.heartbeat_port in ovs.heard
-        is_down = not seat.is_usable(snapshot) or (has_port and self._has_lost_switch(seat))
+        is_down = not seat.is_usable(snapshot) or (has_port and self._has_lost_switch(seat, snapshot))
         if is_down:
             state = replace(state, active=frozenset())
         in_maintenance = self._loop.host in stored.maintenance
@@ -288,9 +291,6 @@ class Elector(Worker, Watcher):
         )
         return replace(state, is_pinned=is_pinned)
 
-    def _has_lost_switch(self, seat: Seat) -> bool:
+    def _has_lost_switch(self, seat: Seat, snapshot: Snapshot) -> bool:
         port = seat.heartbeat_port
-        return port in self._interrupted_ports or not self._is_connected(port.bridge)
-
-    def _is_connected(self, bridge: str) -> bool:
-        return self._loop.at(bridge).openflow.connected(bridge)
+        return port in self._interrupted_ports or port.bridge not in snapshot.fact(_sessions)

@@ -53,12 +53,10 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
     """Finds the gateways that have become active on this host, or whose standby hosts have changed."""
 
     name = "announcements of gateways"
+    reads = ("last_pass.desired.answered",)
 
     def __init__(self) -> None:
         self._active = frozenset[AnsweredGateway]()
-
-    def is_affected(self, before: Pass, after: Pass) -> bool:
-        return before.desired.answered != after.desired.answered
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
         previous = self._active

@@ -5,7 +5,7 @@ Otherwise, the physical switch would keep sending frames for an idle VM to the o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache, partial
 from typing import Final, NamedTuple
 
@@ -13,7 +13,7 @@ from openflow_apps.switching.l2 import send_to_ports
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.announcer import (
@@ -95,16 +95,13 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
     """Announces the MAC addresses of VMs when their virtual switch starts to use a different uplink."""
 
     name = "announcements to physical LANs"
+    reads = ("last_pass.views",)
 
-    def __init__(self, read_intent: Callable[[], Intent]) -> None:
-        self._read_intent = read_intent
+    def __init__(self) -> None:
         self._entries: dict[str, LanEntries] = {}
 
-    def is_affected(self, before: Pass, after: Pass) -> bool:
-        return after.changes > 0
-
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[TopologyEntry]]:
-        intent = self._read_intent()
+        intent = last_pass.views
         for name, stored in intent.items():
             previous = self._entries.get(name)
             current = LanEntries(stored)
@@ -121,12 +118,18 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyEntry]:
         @cache
+        def entries_of(topology: str) -> LanEntries:
+            return LanEntries(last_pass.intent[topology])
+
+        @cache
         def uplink_ports(topology: str) -> dict[str, tuple[str, int]]:
-            return self._entries[topology].uplink_ports(last_pass)
+            return entries_of(topology).uplink_ports(last_pass)
 
         def build_frames(subject: TopologyEntry) -> Iterator[Frames]:
             topology, entry = subject
-            current = self._entries[topology]
+            if topology not in last_pass.intent:
+                return
+            current = entries_of(topology)
             port = uplink_ports(topology).get(entry.uplink)
             tag = current.stored.tags.get(entry.network)
             if entry in current.found and port is not None and tag is not None:

@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 from openflow_apps.lan.vlan_probe import notice, receiving_station, token_of
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
 from vswitchctl.features.lan.fault_location import find_missed_uplinks, find_own_faults
-from vswitchctl.features.lan.health_vlans import has_probe_flows, select_all_paths
+from vswitchctl.features.lan.health_vlans import select_all_paths
 from vswitchctl.features.lan.peer_reach import REACH, SILENT_VLANS, Path, Reach, Survey, survey_paths
 from vswitchctl.features.lan.saved_findings import FindingFile
-from vswitchctl.features.lan.seats import Seat, SeatKey, is_unplugged, list_seats
+from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, is_unplugged, list_seats
 from vswitchctl.features.lan.vlan_probes import (
     MAX_PROBES_PER_ROUND,
     MIN_ATTEMPTS,
@@ -29,15 +29,14 @@ from vswitchctl.features.lan.vlan_probes import (
 )
 from vswitchctl.features.routing.compile_routers import outside_hop_addresses
 from vswitchctl.model.document.derived_macs import vlan_probe_station
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.state.uplink_findings import UplinkFinding
 from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS, Snapshot
+from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.graph.splits import networks_with_detour
 from vswitchctl.topology.queries.infrastructure import infrastructure
@@ -86,12 +85,22 @@ class _Result(NamedTuple):
         return self.inputs != inputs or self.retry_at <= time.monotonic()
 
 
-class PeerProber(Worker, Watcher):
+class PeerProber(PassWorker):
     """A thread-safe worker that publishes `REACH` and `UPLINK_FINDINGS`."""
 
+    reads = (
+        *SEAT_INPUTS,
+        "last_pass.stale",
+        "last_pass.ovs.ofports",
+        "last_pass.desired.lan_uplinks",
+        "last_pass.desired.faults",
+        "step.total",
+        SILENT_VLANS,
+        UPLINK_FINDINGS,
+    )
+
     def __init__(self, loop: LoopHandle, state_dir: FilePath) -> None:
-        super().__init__("probes of physical LANs", self._probe_if_due)
-        self._loop = loop
+        super().__init__("probes of physical LANs", self._probe_if_due, loop)
         self._file = FindingFile(state_dir)
         self._results: dict[SeatKey, _Result] = {}
         self._notified = set[int]()
@@ -111,16 +120,12 @@ class PeerProber(Worker, Watcher):
             self._notified.add(receiving_station(packet.data))
             self.wake()
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if self._results or after.desired.lan_uplinks:
-            self.wake()
-
     def _probe_if_due(self) -> float | None:
-        snapshot = self._loop.snapshot()
+        snapshot = self._read_inputs()
         if snapshot.last_pass.ovs is None or snapshot.last_pass.stale:
             return None
         results = {}
-        for subject in _list_subjects(self._loop.read_intent(), self._loop.host, snapshot):
+        for subject in _list_subjects(self._loop.host, snapshot):
             inputs = _inputs_of(subject, snapshot)
             result = self._results.get(subject.key)
             is_notified = subject.station in self._notified
@@ -161,7 +166,7 @@ class PeerProber(Worker, Watcher):
             ask_next_hops=lambda networks: self._ask_next_hops(subject, networks, ofports),
         )
         # The probes take time, so also count the heartbeats and the reports that have arrived meanwhile.
-        latest = self._loop.snapshot()
+        latest = self._read_inputs()
         reach = None
         is_complete = True
         if seat is not None:
@@ -171,7 +176,7 @@ class PeerProber(Worker, Watcher):
         finding = self._conclude(subject, survey, latest)
         if finding is None:
             finding = subject.finding(snapshot)
-            inputs = None  # The next reconcile pass repeats the probes.
+            inputs = None  # The pass that ends the change wakes this worker, which repeats the probes.
         if finding != UplinkFinding() or _has_silent_vlan(subject.uplink, snapshot):
             is_complete = False
         retry_at = inf if is_complete else time.monotonic() + RETRY_INTERVAL
@@ -198,8 +203,8 @@ class PeerProber(Worker, Watcher):
     def _conclude(self, subject: _Subject, survey: Survey, snapshot: Snapshot) -> UplinkFinding | None:
         """Return the finding, or None if replies may have been lost for lack of this host's own flows."""
         uplink = subject.uplink
-        stored = self._loop.read_intent().get(uplink.topology, subject.stored)
-        is_ready = has_probe_flows(snapshot.last_pass, subject.stored, uplink)
+        stored = snapshot.last_pass.views.get(uplink.topology, subject.stored)
+        is_ready = _has_same_probe_flows(subject, snapshot)
         is_changing = bool(snapshot.last_pass.stale or snapshot.step.total)
         former = subject.finding(snapshot).silent
         if not survey.failed and not former:
@@ -227,12 +232,26 @@ class PeerProber(Worker, Watcher):
         return {network: network in working for network, _ in replies}
 
 
+def _has_same_probe_flows(subject: _Subject, snapshot: Snapshot) -> bool:
+    """Check that the flows that pass replies to the daemon are still those with which the probes began."""
+    last_pass = snapshot.last_pass
+    view = last_pass.views.get(subject.uplink.topology)
+    return (
+        view is not None
+        and view.topology is subject.stored.topology
+        and subject.uplink.topology not in last_pass.desired.faults
+        and last_pass.ovs is not None
+        and subject.uplink.port in last_pass.ovs.ofports
+    )
+
+
 def _timeout(probe_count: int) -> float:
     """Many probes need several rounds for each attempt, so allow time for the additional rounds."""
     return PROBE_TIMEOUT + MIN_ATTEMPTS * ROUND_INTERVAL * (probe_count // MAX_PROBES_PER_ROUND)
 
 
-def _list_subjects(intent: Intent, host: str, snapshot: Snapshot) -> Iterator[_Subject]:
+def _list_subjects(host: str, snapshot: Snapshot) -> Iterator[_Subject]:
+    intent = snapshot.last_pass.views
     ovs = snapshot.last_pass.ovs
     seats = {seat.key: seat for seat in list_seats(intent, host)}
     names = {topology for topology, _, _ in snapshot.last_pass.desired.lan_uplinks.values()}

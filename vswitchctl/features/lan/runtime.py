@@ -23,7 +23,7 @@ from vswitchctl.reconcile.snapshot import ELECTIONS, SubmittedFacts
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    yield Elector(context)
+    yield Elector(context.loop, context.state_dir)
     yield PeerProber(context.loop, context.state_dir)
     yield StoppedStandbys(context.loop, partial(is_daemon_working, context.peers))
     yield RoleChanges(context.loop, context.record_event)
@@ -31,7 +31,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
 
 def create_announcement_sources(context: RuntimeContext) -> Iterator[AnnouncementSource[Any]]:
     yield ActiveGateways()
-    yield MovedLanEntries(context.store.read)
+    yield MovedLanEntries()
 
 
 def restore_facts(state_dir: Path) -> SubmittedFacts:

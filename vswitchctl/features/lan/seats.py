@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
 from vswitchctl.features.lan.election import Candidate, Contest, heard_standing, rank_candidates
@@ -27,6 +27,16 @@ from vswitchctl.topology.queries.infrastructure import infrastructure
 
 SeatKey = tuple[str, str]
 """The names of a topology and of a local uplink."""
+
+SEAT_INPUTS: Final = (
+    "last_pass.views",
+    "last_pass.desired.answered",
+    "last_pass.ovs.heard",
+    "last_pass.ovs.down",
+    "verdicts",
+    ELECTIONS,
+)
+"""The inputs that a worker needs to list its seats and to call their methods."""
 
 
 class Seat(NamedTuple):

@@ -12,13 +12,12 @@ from functools import cache
 from typing import Final
 
 from vswitchctl.features.lan.election import Candidate, Contest, penalty, rank_candidates
-from vswitchctl.features.lan.seats import SeatKey, list_seats
+from vswitchctl.features.lan.seats import SEAT_INPUTS, SeatKey, list_seats
 from vswitchctl.model.state.gateways import UplinkElection
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Fact
+from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 
 RECHECK_INTERVAL: Final = scaled(3.0)
 """The seconds between two attempts to contact the stopped daemon of a standby host."""
@@ -28,30 +27,29 @@ STOPPED_STANDBYS: Final = Fact[Mapping[SeatKey, frozenset[tuple[str, str]]]](
 )
 
 
-class StoppedStandbys(Worker, Watcher):
+class StoppedStandbys(PassWorker):
     """A thread-safe worker that checks the standby hosts whenever one of them is due to take over."""
+
+    reads = (*SEAT_INPUTS, STOPPED_STANDBYS)
 
     def __init__(self, loop: LoopHandle, answers: Callable[[str], bool]) -> None:
         """`answers` checks whether another host's daemon replies, and may block for several seconds."""
-        super().__init__("checks of standby hosts", self._check_standbys)
-        self._loop = loop
+        super().__init__("checks of standby hosts", self._check_standbys, loop)
         self._answers = answers
         self._active: dict[tuple[SeatKey, str], Candidate] = {}
         """The host that has taken each gateway. It keeps the gateway if its daemon stops later."""
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if after.ovs is not None and after.ovs.heard:
-            self.wake()
-
     def _check_standbys(self) -> float | None:
         """Publish the stopped hosts. Return the seconds until the next check, or None if there are none."""
-        snapshot = self._loop.snapshot()
-        if snapshot.last_pass.ovs is None:
+        snapshot = self._read_inputs()
+        ovs = snapshot.last_pass.ovs
+        published = snapshot.fact(STOPPED_STANDBYS)
+        if ovs is None or not (ovs.heard or published):
             return None
         answers = cache(self._answers)
         stopped: dict[SeatKey, frozenset[tuple[str, str]]] = {}
         active = {}
-        for seat in list_seats(self._loop.read_intent(), self._loop.host):
+        for seat in list_seats(snapshot.last_pass.views, self._loop.host):
             state = replace(seat.state(snapshot), stopped=frozenset())
             heard = seat.heard(snapshot)
             pairs = set()

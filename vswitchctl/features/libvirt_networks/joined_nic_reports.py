@@ -20,11 +20,10 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.memo import Latest, Steady, function_cache, same
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.addresses.reservations import describe_yielded, reserved_macs
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
@@ -46,7 +45,7 @@ _TimerKey = tuple[str, str]
 """The subject of a grace period: (VM, MAC address), (VM, new host) or (topology, text of a refused claim)."""
 
 
-class JoinedNicReporter(Worker, Watcher):
+class JoinedNicReporter(DatabaseWorker):
     """A thread-safe worker that records the joined NICs of this host in the cluster database."""
 
     def __init__(
@@ -70,11 +69,6 @@ class JoinedNicReporter(Worker, Watcher):
         self._logged_claims: set[tuple[str, RefusedClaim]] = set()
         self._last_inputs: tuple[object, ...] = ()
         self._last_arrivals: tuple[Arrival, ...] = ()
-
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker if a reconcile pass has seen changed domains or a different set of topologies."""
-        if before.domains is not after.domains or before.outcomes.keys() != after.outcomes.keys():
-            self.wake()
 
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self.loop.domains is None else self.loop.domains.read()

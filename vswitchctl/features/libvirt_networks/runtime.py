@@ -14,9 +14,7 @@ from vswitchctl.reconcile.host_setting import HostSetting
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    reporter = JoinedNicReporter(context.loop.host, context.store, context.loop, context.record_event)
-    context.subscribe_to_vms(reporter.wake)
-    yield reporter
+    yield JoinedNicReporter(context.loop.host, context.store, context.loop, context.record_event)
 
 
 def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:

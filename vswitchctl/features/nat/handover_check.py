@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.conntrack.select import select_transferable
+from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.features.conntrack.transfer import connection_table, request_connections
+from vswitchctl.features.conntrack.transfer import request_connections
 from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
+from vswitchctl.features.lan.seats import SEAT_INPUTS
 from vswitchctl.features.nat.standby_connections import (
     CATCH_UP_INTERVAL,
     CATCH_UP_TIME,
@@ -21,12 +25,11 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.gateways import Standing
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.reconcile.feature_hooks import RuntimeContext
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
@@ -46,27 +49,25 @@ def _identity(connection: Connection) -> tuple[object, ...]:
     return connection.protocol, connection.original
 
 
-class HandoverCheck(Worker, Watcher):
+class HandoverCheck(PassWorker):
     """A thread-safe worker that publishes `UNCOPIED_NETWORKS`."""
 
-    def __init__(self, context: RuntimeContext) -> None:
-        super().__init__("check of handed over NAT connections", self._check)
-        self._context = context
-        self._loop = context.loop
+    reads = SEAT_INPUTS
+
+    def __init__(self, loop: LoopHandle, peers: Peers, find_table: Callable[[], Conntrack | None]) -> None:
+        super().__init__("check of handed over NAT connections", self._check, loop)
+        self._peers = peers
+        self._find_table = find_table
         # A router maps to None while it is active here, and to its progress during a handover.
         self._held: dict[Owner, _Handover | None] = {}
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if before.desired.answered != after.desired.answered:
-            self.wake()
-
     def _check(self) -> float | None:
-        snapshot = self._loop.snapshot()
+        snapshot = self._read_inputs()
         if not snapshot.last_pass.desired.answered and not self._held:
             return None
         held: dict[Owner, _Handover | None] = {}
         networks = set()
-        for local in list_local_routers(self._loop.read_intent(), self._loop.host):
+        for local in list_local_routers(snapshot.last_pass.views, self._loop.host):
             owner = local.holder.owner
             if local.seat.is_active(local.router.network, snapshot):
                 held[owner] = None
@@ -81,7 +82,7 @@ class HandoverCheck(Worker, Watcher):
         return CATCH_UP_INTERVAL if any(held.values()) else None
 
     def _begin(self, local: LocalRouter) -> _Handover:
-        table = connection_table(self._loop, self._context.appctl)
+        table = self._find_table()
         connections = select_transferable(() if table is None else table.read(local.zone)).connections
         shared = [entry for entry in connections if local.is_shared(entry)]
         return _Handover({_identity(entry) for entry in shared}, time.monotonic() + GIVE_UP_TIME)
@@ -90,7 +91,7 @@ class HandoverCheck(Worker, Watcher):
         successor = local.seat.ranking(local.router.network, snapshot)[0].host
         if handover.missing and successor != self._loop.host:
             try:
-                reading, _ = request_connections(self._context.peers, successor, local.holder, "")
+                reading, _ = request_connections(self._peers, successor, local.holder, "")
                 # A connection that has closed since it was copied counts too.
                 handover.missing -= {_identity(parse_connection(line)) for line in reading.lines}
             except VswitchctlError as error:

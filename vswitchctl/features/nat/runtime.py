@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
+from vswitchctl.features.conntrack.transfer import connection_table
 from vswitchctl.features.nat.handover_check import HandoverCheck
 from vswitchctl.features.nat.health_checks.monitor import TargetMonitor, restore_failures
 from vswitchctl.features.nat.health_checks.unanswered_connections import UnansweredConnections
@@ -14,11 +16,12 @@ from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext,
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    yield NatStandby(context.store.read, context.loop, context.peers, context.appctl)
+    find_table = partial(connection_table, context.loop, context.appctl)
+    yield NatStandby(context.loop, context.peers, find_table)
     yield TrafficNotices(context.loop)
-    yield HandoverCheck(context)
-    yield TargetMonitor(context)
-    yield UnansweredConnections(context)
+    yield HandoverCheck(context.loop, context.peers, find_table)
+    yield TargetMonitor(context.loop, context.state_dir, context.record_event)
+    yield UnansweredConnections(context.loop, context.appctl)
 
 
 HOOKS = RuntimeHooks(

@@ -27,13 +27,12 @@ from vswitchctl.drivers.conntrack.select import (
     select_transferable,
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
-from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
-from vswitchctl.features.conntrack.transfer import connection_table, request_connections
+from vswitchctl.features.conntrack.transfer import request_connections
 from vswitchctl.features.lan.election import heard_standing
 from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
-from vswitchctl.features.lan.seats import Seat, seats_by_network
+from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, seats_by_network
 from vswitchctl.features.lan.shared_routers import SharedRouter, shared_routers
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL, TRAFFIC_TOKEN
 from vswitchctl.model.derived import GRAPH, derived
@@ -46,12 +45,13 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import RETRY_SECONDS, Worker
+from vswitchctl.runtime.worker import RETRY_SECONDS
 from vswitchctl.topology.queries.number_holders import holder_of
 
 LOG = logging.getLogger(__name__)
@@ -129,15 +129,15 @@ def list_local_routers(intent: Intent, host: str) -> Iterator[LocalRouter]:
                 yield LocalRouter(holder, stored.zones[entity], router, seat, rules)
 
 
-class NatStandby(Worker, Watcher):
+class NatStandby(PassWorker):
     """A thread-safe worker that copies NAT connections from the active gateway host to this host."""
 
-    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, peers: Peers, appctl: Unixctl) -> None:
-        super().__init__("copy NAT connections to the standby host", self.copy_if_due)
-        self._read = read
-        self._loop = loop
+    reads = (*SEAT_INPUTS, "holders.zones", UNCOPIED_NETWORKS)
+
+    def __init__(self, loop: LoopHandle, peers: Peers, find_table: Callable[[], Conntrack | None]) -> None:
+        super().__init__("copy NAT connections to the standby host", self.copy_if_due, loop)
         self._peers = peers
-        self._appctl = appctl
+        self._find_table = find_table
         self._zones: dict[int, Holder] = {}
         """The router of each zone. The state below is kept by zone, so that it outlasts a rename."""
         self._copies: dict[int, _Copy] = {}
@@ -168,17 +168,18 @@ class NatStandby(Worker, Watcher):
             self.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if self._zones or (after.ovs is not None and after.ovs.heard):
-            self._interruptions.extend(_interrupted_gateways(before, after))
+        self._interruptions.extend(_interrupted_gateways(before, after))
+        if self._interruptions:
             self.wake()
+        super().passed(before, after, pass_changes)
 
     def copy_if_due(self) -> float | None:
         """Copy the NAT connections that are due. Return the seconds until the next run, or None."""
         interrupted = {self._interruptions.popleft() for _ in range(len(self._interruptions))}
         has_notice = self._has_notice
         self._has_notice = False
-        snapshot = self._loop.snapshot()
-        routers = tuple(list_local_routers(self._read(), self._loop.host))
+        snapshot = self._read_inputs()
+        routers = tuple(list_local_routers(snapshot.last_pass.views, self._loop.host))
         self._forget_former_holders({local.zone: local.holder for local in routers})
         waits = []
         for local in routers:
@@ -232,9 +233,9 @@ class NatStandby(Worker, Watcher):
         if now < discard_at:
             return discard_at - now
         self._copies.pop(zone, None)
-        table = connection_table(self._loop, self._appctl)
+        table = self._find_table()
         try:
-            if table is not None and self._loop.snapshot().holders.has_zone(zone, local.holder):
+            if table is not None and self._read_inputs().holders.has_zone(zone, local.holder):
                 table.end(zone, _read_shared(table, local))
         except VswitchctlError as error:  # The other routers must still be copied.
             LOG.debug(
@@ -312,7 +313,7 @@ class NatStandby(Worker, Watcher):
     def _copy_router(self, local: LocalRouter, source: str, *, is_active: bool) -> bool:
         """Copy the NAT connections of a router from the host `source`, and return True on success."""
         zone = local.zone
-        table = connection_table(self._loop, self._appctl)
+        table = self._find_table()
         last_copy = self._copies.get(zone)
         if table is None:
             return False
@@ -346,7 +347,7 @@ class NatStandby(Worker, Watcher):
                 table.end(zone, [entry for entry in _read_shared(table, local) if not local.allows(entry)])
             last_copy = _Copy(last_copy.source, leftovers=last_copy.leftovers)
         reading, changes = request_connections(self._peers, last_copy.source, local.holder, last_copy.reading)
-        if not self._loop.snapshot().holders.has_zone(zone, local.holder):
+        if not self._read_inputs().holders.has_zone(zone, local.holder):
             raise ApplyError(f"conntrack zone {zone} of this host is not ready for the router yet")
 
         def select_wanted(entries: Iterable[Connection]) -> tuple[Connection, ...]:

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from openflow_apps.lan.vlan_probe import notice
-from vswitchctl.features.lan.seats import Seat, list_seats
+from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, list_seats
 from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.pipeline.tables import NAT_IN_DONE, NAT_OUT_DONE
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.runtime.worker import Worker
+from vswitchctl.reconcile.workers import PassWorker
 
 COPY_INTERVAL: Final = 5.0
 """NAT connections are copied at this interval, in seconds. A failure loses any newer connections."""
@@ -18,26 +17,23 @@ COPY_INTERVAL: Final = 5.0
 TRAFFIC_TOKEN: Final = b"NAT used"
 
 
-class TrafficNotices(Worker, Watcher):
+class TrafficNotices(PassWorker):
     """A thread-safe worker that reads the packet counters of NAT, whose changes cause no event."""
 
+    reads = (*SEAT_INPUTS, "last_pass.ovs.ofports")
+
     def __init__(self, loop: LoopHandle) -> None:
-        super().__init__("notices of NAT traffic", self._notify)
-        self._loop = loop
+        super().__init__("notices of NAT traffic", self._notify, loop)
         self._counts: dict[str, tuple[object, object]] = {}
         """The last two readings of each bridge. A notice is sent twice, because it can be lost."""
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        if before.desired.answered != after.desired.answered:
-            self.wake()
-
     def _notify(self) -> float | None:
-        snapshot = self._loop.snapshot()
+        snapshot = self._read_inputs()
         ovs = snapshot.last_pass.ovs
         if ovs is None or not snapshot.last_pass.desired.answered:
             return None
         counts: dict[str, tuple[object, object]] = {}
-        for seat in list_seats(self._loop.read_intent(), self._loop.host):
+        for seat in list_seats(snapshot.last_pass.views, self._loop.host):
             networks = [network for network in seat.outside if seat.is_active(network, snapshot)]
             bridge = seat.uplink.port.bridge
             ofport = ovs.ofports.get(seat.uplink.port)

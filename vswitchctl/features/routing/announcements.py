@@ -9,7 +9,7 @@ announcements of the translating host reach the LAN.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
 
@@ -26,7 +26,7 @@ from vswitchctl.features.routing.moved_addresses import (
 )
 from vswitchctl.features.routing.outer_addresses import Placement, placements
 from vswitchctl.model.state.host_device import host_port_peer
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.reconcile.announcer import (
     ANNOUNCE_INTERVAL,
@@ -67,21 +67,26 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     """Finds the IP addresses that have moved when a new version of a topology is applied."""
 
     name = "announcements of addresses"
+    reads = (
+        "last_pass.intent",
+        "last_pass.views",
+        "last_pass.outcomes",
+        "last_pass.desired.ovs.ports",
+        "last_pass.ovs.ofports",
+        "last_pass.ovs.down",
+    )
     is_rate_limited = True
 
-    def __init__(self, read_intent: Callable[[], Intent]) -> None:
-        self._read_intent = read_intent
+    def __init__(self) -> None:
         self._known: dict[str, _CachedTopology] = {}
         self._outer: dict[str, dict[Address, Placement]] = {}
 
-    def is_affected(self, before: Pass, after: Pass) -> bool:
-        return _generations(before) != _generations(after) or _port_states(before) != _port_states(after)
-
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[TopologyAddress]]:
         applied = _generations(last_pass)
-        for name, stored in self._read_intent().items():
+        for name, stored in last_pass.intent.items():
             if applied.get(name) == stored.generation:
-                addresses = dict.fromkeys((*self._moved(name, stored), *self._new_outer(stored, last_pass)))
+                outer = self._new_outer(last_pass.views[name], last_pass)
+                addresses = dict.fromkeys((*self._moved(name, stored), *outer))
                 if addresses:
                     yield Announcement(
                         subjects=[(name, address) for address in addresses],
@@ -157,11 +162,6 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 def _generations(last: Pass) -> dict[str, int]:
     """Map the name of each topology on this host to the version that the host last tried to apply."""
     return {name: outcome.generation for name, outcome in last.outcomes.items() if not outcome.gone}
-
-
-def _port_states(last: Pass) -> object:
-    """Return a value that changes when a port gets its OpenFlow number, or its link goes up or down."""
-    return last.ovs and (last.ovs.ofports, last.ovs.down)
 
 
 def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:

@@ -10,13 +10,13 @@ Linux, and RFC 4861 section 7.3.1). Each host therefore corrects its endpoints o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import send_to_ports
 from vswitchctl.features.routing.moved_addresses import AnnouncementPorts, Holder
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import SharedGateway
 from vswitchctl.model.topology import Uplink
 from vswitchctl.reconcile.announcer import (
@@ -34,13 +34,13 @@ class LocalGateways(AnnouncementSource[SharedGateway]):
     """Finds the gateway addresses that are new to this host. After the daemon's start, all of them are."""
 
     name = "announcements of gateways to endpoints"
+    reads = ("last_pass.desired.shared_gateways",)
     is_rate_limited = True
 
-    def __init__(self, read_intent: Callable[[], Intent]) -> None:
-        self._read_intent = read_intent
+    def __init__(self) -> None:
         self._announced = set[SharedGateway]()
 
-    def is_affected(self, before: Pass, after: Pass) -> bool:
+    def forget_outdated(self, before: Pass, after: Pass) -> bool:
         former = before.desired.shared_gateways
         current = after.desired.shared_gateways
         if former == current:
@@ -55,14 +55,12 @@ class LocalGateways(AnnouncementSource[SharedGateway]):
             yield Announcement([gateway], (ANNOUNCE_INTERVAL,), partial(self._is_current, gateway))
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[SharedGateway]:
-        intent = cache(self._read_intent)
-
         @cache
         def audience_in(topology: str) -> AnnouncementPorts:
-            return _audience(intent()[topology], last_pass)
+            return _audience(last_pass.intent[topology], last_pass)
 
         def build_frames(gateway: SharedGateway) -> Iterator[Frames]:
-            stored = intent().get(gateway.topology)
+            stored = last_pass.intent.get(gateway.topology)
             if stored is None or gateway.network not in stored.topology.networks:
                 return
             if gateway not in last_pass.desired.shared_gateways:

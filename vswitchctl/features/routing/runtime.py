@@ -6,6 +6,4 @@ from vswitchctl.features.routing.announcements import MovedAddresses
 from vswitchctl.features.routing.local_gateways import LocalGateways
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 
-HOOKS = RuntimeHooks(
-    announcements=lambda context: [MovedAddresses(context.store.read), LocalGateways(context.store.read)]
-)
+HOOKS = RuntimeHooks(announcements=lambda context: [MovedAddresses(), LocalGateways()])

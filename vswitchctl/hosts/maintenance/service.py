@@ -22,8 +22,8 @@ from vswitchctl.model.topology import Namespace, Tun
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.maintenance import Dependency, MaintenanceView
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
 from vswitchctl.topology.similar_names import list_some
 
@@ -39,7 +39,7 @@ SHUTDOWN_TIMEOUT: Final = scaled(20.0)
 """A shutdown waits this long for the handover. The systemd unit gives the daemon 60 seconds to stop."""
 
 
-class Maintenance(Worker):
+class Maintenance(DatabaseWorker):
     """The thread-safe service for maintenance. Its worker runs while this host is in maintenance.
 
     The gateways need no worker here, because their features read the mode from `Stored.maintenance`.
@@ -129,7 +129,7 @@ class Maintenance(Worker):
         deadline = time.monotonic() + SHUTDOWN_TIMEOUT
         try:
             gateways = wait_for_handover(self._loop, SHUTDOWN_TIMEOUT)
-            self.relays.wait(deadline)
+            self.relays.wait(self._loop, deadline)
         except VswitchctlError as error:
             LOG.warning("the host is shutting down, and cannot check its gateways: %s", error)
             return

@@ -23,9 +23,9 @@ from vswitchctl.model.state.domains import ObservedDomains, VmAdmission
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import VM_ADMISSION
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.vms.recovery.address_probes import find_address_conflicts
 from vswitchctl.vms.recovery.running_vms import RunningVm, ask_for_running_nics, find_running_vms, is_among
 
@@ -43,7 +43,7 @@ UPLINK_TIMEOUT: Final = scaled(15.0)
 """Probes wait at most this many seconds for the uplinks, so that VMs also work on a disconnected host."""
 
 
-class DuplicateVms(Worker):
+class DuplicateVms(DatabaseWorker):
     """Tells the reconcile loop which VMs must stay unplugged."""
 
     def __init__(

@@ -24,8 +24,8 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 from vswitchctl.vms.recovery.stopped_daemons import StoppedDaemons
 
@@ -43,7 +43,7 @@ PRUNE_INTERVAL: Final = 60.0
 """Obsolete rows are deleted at most this often, because the search reads the NICs of all VMs."""
 
 
-class RestartedVms(Worker):
+class RestartedVms(DatabaseWorker):
     """Reassigns the VMs that have left silent hosts. The worker does nothing unless this host is a member."""
 
     def __init__(

@@ -43,11 +43,9 @@ class Recovery:
         store = context.store
         record_event = context.record_event
         duplicates = DuplicateVms(store, context.loop, context.peers, record_event)
-        restarted = RestartedVms(
+        yield duplicates
+        yield RestartedVms(
             store, self._store, self._witness, self._dead_hosts, self._stopped_daemons, record_event
         )
-        for worker in (duplicates, restarted):
-            context.subscribe_to_vms(worker.wake)
-            yield worker
         yield FinishedMigrations(store, self._store, lambda: self._dead_hosts.is_member)
         yield SavedIntent(store, context.loop, self._state_dir, duplicates.require_admission)

@@ -19,6 +19,8 @@ from vswitchctl.model.state.conntrack import FROM_PORT, Connection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 
 
 def stream(zone: int, port: int, source: str = "10.0.0.2", mark: int = 0) -> Connection:
@@ -96,7 +98,7 @@ def test_a_failing_topology_does_not_keep_the_connections_of_another(
 ) -> None:
     intent = {name: Stored(lan().model_copy(update={"name": name}), 1, {}) for name in "ab"}
     outcomes = dict.fromkeys(intent, SimpleNamespace(generation=1, joined_nics=(), verified=True, gone=False))
-    snapshot = SimpleNamespace(last_pass=SimpleNamespace(outcomes=outcomes))
+    snapshot = Snapshot(Pass(outcomes=outcomes, intent=intent, views=intent))
     tried = []
 
     def end(stored: Stored, zones: object) -> None:
@@ -104,7 +106,7 @@ def test_a_failing_topology_does_not_keep_the_connections_of_another(
         if stored.topology.name == failing:
             raise ApplyError("the switch refused")
 
-    worker = RevokedConnections(lambda: intent, SimpleNamespace(host="hv1", snapshot=lambda: snapshot), None)
+    worker = RevokedConnections(SimpleNamespace(host="hv1", snapshot=lambda: snapshot), None)
     monkeypatch.setattr(worker, "_end", end)
     for _ in range(2):
         with pytest.raises(ApplyError):

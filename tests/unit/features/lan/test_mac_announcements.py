@@ -15,6 +15,7 @@ from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.announcer import Announcer
+from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 
@@ -79,10 +80,12 @@ class Host:
         observed = ObservedOvs(desired.ovs, numbers, {}, {}, frozenset(), ())
         self.last = Pass(desired=desired, ovs=observed)
         self.openflow = SimpleNamespace(send_frames=self._send)
-        self.announcer = Announcer(self, MovedLanEntries(lambda: self.intent))  # type: ignore[arg-type]
+        self.announcer = Announcer(self, MovedLanEntries())  # type: ignore[arg-type]
 
     def snapshot(self) -> Snapshot:
-        return Snapshot(self.last)
+        return Snapshot(
+            replace(self.last, intent=self.intent, views=select_views(self.intent, self.last.desired, Pass()))
+        )
 
     def at(self, bridge: str) -> Host:
         return self

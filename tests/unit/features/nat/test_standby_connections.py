@@ -14,7 +14,15 @@ from vswitchctl.features.lan.seats import list_seats
 from vswitchctl.features.lan.shared_routers import shared_routers
 from vswitchctl.features.nat.standby_connections import CATCH_UP_TIME, NatStandby
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
-from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.resources import (
+    AnsweredGateway,
+    DesiredState,
+    ObservedOvs,
+    OvsState,
+    Owner,
+    PortKey,
+)
+from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.topology.load import load
@@ -34,13 +42,12 @@ class Standby:
         self.seconds = 0.0
         self.stored = allocated(TOPOLOGY)
         (self._seat,) = list_seats({TOPOLOGY.name: self.stored}, host)
-        self._last = SimpleNamespace()
+        self._last = Pass()
         loop = SimpleNamespace(host=host, snapshot=self._snapshot)
-        self.worker = NatStandby(lambda: {TOPOLOGY.name: self.stored}, loop, None, None)
+        self.worker = NatStandby(loop, None, lambda: "a table")
         module = "vswitchctl.features.nat.standby_connections"
         monkeypatch.setattr(self.worker, "_transfer", self._transfer)
         monkeypatch.setattr(self.worker, "_discard", lambda _: None)
-        monkeypatch.setattr(f"{module}.connection_table", lambda *_: "a table")
         monkeypatch.setattr(f"{module}.time", SimpleNamespace(monotonic=lambda: self.seconds))
 
     def _snapshot(self) -> Snapshot:
@@ -59,8 +66,13 @@ class Standby:
         marks = {mark(TOPOLOGY.name, f"rack-br-{host}") for host in hosts}
         if leaving:
             marks.add(heartbeat_id(mark(TOPOLOGY.name, f"rack-br-{leaving}"), Standing.MAINTENANCE))
-        self._last.ovs = SimpleNamespace(heard={self._seat.heartbeat_port: marks})
-        self._last.desired = SimpleNamespace(answers_for=lambda *_: answers)
+        ovs = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), (), heard={self._seat.heartbeat_port: marks})
+        owners = [Owner(TOPOLOGY.name, f"networks/{name}") for name in self._seat.contests if answers]
+        answered = frozenset(AnsweredGateway(owner, "br", 1, 1, 1, (), frozenset()) for owner in owners)
+        desired = DesiredState(answered=answered)
+        self._last = Pass(
+            desired=desired, ovs=ovs, views=select_views({TOPOLOGY.name: self.stored}, desired, Pass())
+        )
         self.seconds += after
         self.copied = []
         self.worker.copy_if_due()

@@ -15,16 +15,16 @@ def pass_with(gateway: SharedGateway) -> Pass:
 
 
 def test_a_gateway_is_announced_again_only_after_a_pass_without_it() -> None:
-    source = LocalGateways(dict)
+    source = LocalGateways()
     (first,) = source.find_new(pass_with(OLD))
     assert first.subjects == [OLD]
     assert first.refresh_interval is None
-    assert not source.is_affected(pass_with(OLD), pass_with(OLD))
+    assert not source.forget_outdated(pass_with(OLD), pass_with(OLD))
     assert not list(source.find_new(pass_with(OLD)))
 
     # The announcer's thread does not run between the change and its rollback.
-    assert source.is_affected(pass_with(OLD), pass_with(NEW))
+    assert source.forget_outdated(pass_with(OLD), pass_with(NEW))
     assert not first.is_wanted()
-    assert source.is_affected(pass_with(NEW), pass_with(OLD))
+    assert source.forget_outdated(pass_with(NEW), pass_with(OLD))
     (second,) = source.find_new(pass_with(OLD))
     assert second.subjects == [OLD]

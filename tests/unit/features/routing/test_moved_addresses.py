@@ -110,10 +110,16 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
     monkeypatch.setattr(announce, "send_to_ports", lambda ports, *_: ports)
     intent, sent = {}, {}
     loop: Any = SimpleNamespace(
-        snapshot=lambda: Snapshot(Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})})),
+        snapshot=lambda: Snapshot(
+            Pass(
+                outcomes={"t": Outcome(intent["t"].generation, True, {}, {})},
+                intent=dict(intent),
+                views=dict(intent),
+            )
+        ),
         at=lambda _: SimpleNamespace(openflow=SimpleNamespace(send_frames=sent.__setitem__)),
     )
-    announcer = Announcer(loop, announce.MovedAddresses(lambda: intent))
+    announcer = Announcer(loop, announce.MovedAddresses())
 
     def announced(now: Topology, generation: int) -> dict[str, list[int]]:
         sent.clear()

@@ -19,7 +19,7 @@ def test_the_other_workers_wake_once_after_the_head_start(monkeypatch: pytest.Mo
     woken = Queue[str]()
     notifier = loop_setup.ChangeNotifier()
     notifier.hand_over = lambda: woken.put("handover")
-    notifier.subscribe_to_vms(lambda: woken.put("other"))
+    notifier.subscribe(lambda: woken.put("other"))
     notifier.notify_leaving()
     notifier.notify()
     may_end.set()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
@@ -22,11 +22,10 @@ from vswitchctl.model.entity_id import EntityId
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
-from vswitchctl.reconcile.feature_hooks import RuntimeContext
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.snapshot import FAILED_PROBES, SubmittedFacts
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.snapshot import FAILED_PROBES, Snapshot, SubmittedFacts
+from vswitchctl.reconcile.workers import PassWorker, query
 from vswitchctl.runtime.logs import about
-from vswitchctl.runtime.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
@@ -34,12 +33,20 @@ BATCH_INTERVAL: Final = 0.1
 """The worker collects changes for this many seconds, so that many results cause only one reconcile pass."""
 
 
-class TargetMonitor(Worker, Watcher):
+@query
+def _has_read_host(_: LoopHandle, snapshot: Snapshot) -> bool:
+    return snapshot.last_pass.ovs is not None
+
+
+class TargetMonitor(PassWorker):
     """A thread-safe worker that keeps the compiled probes running, and publishes their results."""
 
-    def __init__(self, context: RuntimeContext) -> None:
-        super().__init__("health checks of targets", self._update, BATCH_INTERVAL)
-        self._context = context
+    reads = ("last_pass.desired.target_probes", _has_read_host, TARGET_STATES, FAILED_PROBES)
+
+    def __init__(self, loop: LoopHandle, state_dir: Path, record_event: Callable[[NewEvent], object]) -> None:
+        super().__init__("health checks of targets", self._update, loop, BATCH_INTERVAL)
+        self._state_dir = state_dir
+        self._record = record_event
         self._prober: Prober | None = None
         self._lock = threading.Lock()
         self._states: dict[ProbeKey, TargetState] = {}
@@ -48,15 +55,10 @@ class TargetMonitor(Worker, Watcher):
 
     def start(self) -> None:
         """Start the worker with the failures that the daemon has restored."""
-        restored = self._context.loop.snapshot().fact(TARGET_STATES)
+        restored = self._read_inputs().fact(TARGET_STATES)
         self._states = dict(restored)
         self._saved = frozenset(restored)
         super().start()
-
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker after a reconcile pass, unless this host has no health checks."""
-        if self._states or after.desired.target_probes:
-            self.wake()
 
     def close(self) -> None:
         """Stop the worker and its probes."""
@@ -85,9 +87,8 @@ class TargetMonitor(Worker, Watcher):
             self._prober = None
 
     def _update(self) -> None:
-        loop = self._context.loop
-        snapshot = loop.snapshot()
-        if not snapshot.last_pass.number:
+        snapshot = self._read_inputs()
+        if not snapshot.fact(_has_read_host):
             return  # Keep the saved failures until the first reconcile pass has listed the probes.
         probes = snapshot.last_pass.desired.target_probes
         self._set_probes(probes)
@@ -96,14 +97,14 @@ class TargetMonitor(Worker, Watcher):
         failures = {key: state.failure for key, state in states.items() if state.failure}
         failed = frozenset(failures)
         failed_before = snapshot.fact(FAILED_PROBES)
-        loop.submit(TARGET_STATES, states)
-        loop.submit(FAILED_PROBES, failed)
+        self._loop.submit(TARGET_STATES, states)
+        self._loop.submit(FAILED_PROBES, failed)
         failed_or_recovered = failed ^ failed_before
         for key in sorted(failed_or_recovered & states.keys()):
             self._record_event(key, Owner(key.topology, EntityId(probes[key].entity)), states[key].failure)
         if failed != self._saved:
             try:
-                save_failures(self._context.state_dir, failures)
+                save_failures(self._state_dir, failures)
             except OSError as error:
                 raise ApplyError(f"cannot save the failed targets for the next start: {error}") from error
             self._saved = failed
@@ -115,7 +116,7 @@ class TargetMonitor(Worker, Watcher):
         LOG.info("%s", message, extra=about(owner))
         kind = EventKind.TARGET_FAILED if failure else EventKind.TARGET_RECOVERED
         fields: dict[str, FieldValue] = {"target": target, "check": key.check}
-        self._context.record_event(NewEvent(kind, message, key.topology, owner.entity, fields))
+        self._record(NewEvent(kind, message, key.topology, owner.entity, fields))
 
 
 def restore_failures(state_dir: Path) -> SubmittedFacts:

@@ -14,6 +14,7 @@ from ipaddress import IPv4Address
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.conntrack.zones import Conntrack
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.nat.health_checks.targets import CheckedTarget, find_checked_targets
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import Connection
@@ -22,12 +23,13 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.reconcile.feature_hooks import RuntimeContext
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.reconcile.workers import PassWorker, query
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.nat import forward_address
 
 LOG = logging.getLogger(__name__)
@@ -116,24 +118,26 @@ class _Place(NamedTuple):
     bridge: str
 
 
-class UnansweredConnections(Worker, Watcher):
+@query
+def _applied(_: LoopHandle, snapshot: Snapshot) -> set[str]:
+    return {name for name, outcome in snapshot.last_pass.outcomes.items() if not outcome.failures}
+
+
+class UnansweredConnections(PassWorker):
     """A thread-safe worker that frees the clients of failed targets, once the flows avoid these targets."""
 
-    def __init__(self, context: RuntimeContext) -> None:
-        super().__init__("connections to failed targets", self._search_if_due)
-        self._context = context
-        self._searches: dict[_Place, _Search] = {}
+    reads = ("last_pass.views", "last_pass.desired.target_probes", "last_pass.desired.ovs.bridges", _applied)
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker if the failed targets have changed, or if flows have changed during a failure."""
-        failed = _failed_probes(after)
-        if failed != _failed_probes(before) or (failed and any(pass_changes.flow_mods.values())):
-            self.wake()
+    def __init__(self, loop: LoopHandle, appctl: Unixctl) -> None:
+        super().__init__("connections to failed targets", self._search_if_due, loop)
+        self._appctl = appctl
+        self._searches: dict[_Place, _Search] = {}
 
     def _search_if_due(self) -> float | None:
         """Search twice after each change of a router's avoided targets. Return the seconds to wait."""
-        last_pass = self._context.loop.snapshot().last_pass
-        intent = self._context.store.read()
+        snapshot = self._read_inputs()
+        last_pass = snapshot.last_pass
+        intent = last_pass.views
         failed = _failed_probes(last_pass)
         now = time.monotonic()
         searches = {}
@@ -141,8 +145,7 @@ class UnansweredConnections(Worker, Watcher):
         for place in places:
             stored = intent[place.topology]
             targets = tuple(find_avoided_targets(stored.topology, place.router, place.bridge, failed))
-            outcome = last_pass.outcomes.get(place.topology)
-            is_applied = outcome is not None and not outcome.failures
+            is_applied = place.topology in snapshot.fact(_applied)
             search = _due_search(self._searches.get(place), targets, is_applied, now)
             if search is None:
                 searches[place] = self._searches[place]
@@ -158,7 +161,7 @@ class UnansweredConnections(Worker, Watcher):
         self, stored: Stored, datapath: str, bridge: str, targets: Sequence[CheckedTarget]
     ) -> None:
         owner = Owner(stored.topology.name, Section.ROUTERS.id(targets[0].router))
-        table = Conntrack(datapath, bridge, self._context.loop.openflow, self._context.appctl)
+        table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
         zone = stored.zones[owner.entity]
         connections = list(find_unanswered_connections(stored.topology, targets, table.read(zone)))
         if connections:

@@ -1,0 +1,67 @@
+"""A host compiles its view of a random topology to the same result as the whole topology."""
+
+from __future__ import annotations
+
+from unittest.mock import patch
+
+from hypothesis import HealthCheck, given, settings
+
+from tests.support.simulation.compiled import allocated, compiled_with_ports
+from tests.support.simulation.strategies import topologies
+from vswitchctl.compiler import layout_parts
+from vswitchctl.compiler.compile import with_placeholder_ofports
+from vswitchctl.model.state.resources import Facts
+from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.bridge_holders import find_bridge_holders
+from vswitchctl.topology.load import load_text
+from vswitchctl.topology.queries.infrastructure import infrastructure
+
+PLACED_BY_AN_ENDPOINT = """
+name: site
+hosts: {hv1: {address: 192.0.2.1/24}, hv2: {address: 192.0.2.2/24}}
+networks: {lan: {subnets: 10.1.0.0/24}}
+nodes:
+  br1: {kind: bridge, host: hv1}
+  br2: {kind: bridge, host: hv2}
+  old: {kind: linux-bridge, network: lan}
+  first: {kind: namespace, interfaces: {eth0: {network: lan}}}
+  second: {kind: namespace, host: hv2, interfaces: {eth0: {network: lan}}}
+links:
+  - {ends: [br1, br2]}
+  - {ends: ["first:eth0", old]}
+  - {ends: ["second:eth0", old]}
+"""
+
+
+def check_view(topology: Topology, host: str) -> Topology:
+    stored = allocated(topology)
+    desired = compiled_with_ports(stored, Facts(host=host))
+    with patch.object(layout_parts, "with_only_nodes", lambda layout, _: layout):
+        complete = compiled_with_ports(stored, Facts(host=host))
+    assert complete.views[topology.name].nodes == topology.nodes
+    assert desired == complete
+    view = desired.views[topology.name]
+    assert infrastructure(view).nodes == infrastructure(topology).nodes
+    numbers = desired.ovs, with_placeholder_ofports(desired, Facts()).ofports, desired.meter_owners
+    holders = find_bridge_holders(desired.views, {}, *numbers)
+    assert holders == find_bridge_holders(complete.views, {}, *numbers)
+    return view
+
+
+def test_the_view_compiles_to_the_same_result_as_the_whole_topology() -> None:
+    omitted = []
+
+    @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
+    @given(topologies(max_bridges=3, max_endpoints=20, acls=True, routers=True, hosts=True))
+    def check(topology: Topology) -> None:
+        for host in topology.hosts:
+            omitted.append(len(topology.nodes) - len(check_view(topology, host).nodes))
+
+    check()
+    assert any(omitted)
+
+
+def test_a_linux_bridge_keeps_the_host_of_an_omitted_endpoint() -> None:
+    view = check_view(load_text(PLACED_BY_AN_ENDPOINT).require(), "hv1")
+    assert "second" not in view.nodes
+    assert view.nodes["old"].host == "hv2"
