@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 from hypothesis import HealthCheck, given, settings
 
+from tests.support.lab.nat_site import THREE_HOSTS
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler import layout_parts
@@ -65,3 +66,9 @@ def test_a_linux_bridge_keeps_the_host_of_an_omitted_endpoint() -> None:
     view = check_view(load_text(PLACED_BY_AN_ENDPOINT).require(), "hv1")
     assert "second" not in view.nodes
     assert view.nodes["old"].host == "hv2"
+
+
+def test_an_uplink_does_not_stand_in_for_the_endpoints_of_its_switch() -> None:
+    """The election of gateways asks whether another host has an endpoint in a network."""
+    view = check_view(load_text(THREE_HOSTS).require(), "hv1")
+    assert "neighbour" in view.nodes

@@ -84,11 +84,13 @@ def _nat_target_nodes(layout: Topology) -> Iterator[str]:
 
 
 def _first_nodes(attached: Mapping[str, str]) -> list[str]:
-    """Return the node of the first endpoint or uplink of a network on each switch."""
-    first_ends: dict[str, str] = {}
+    """Return the node of the first endpoint of a network on each switch. An uplink has no interface."""
+    first_nodes: dict[str, str] = {}
     for end, switch in attached.items():
-        first_ends.setdefault(switch, end)
-    return [split_end(end).node for end in first_ends.values()]
+        node, interface = split_end(end)
+        if interface:
+            first_nodes.setdefault(switch, node)
+    return list(first_nodes.values())
 
 
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:
