@@ -18,7 +18,7 @@ from vswitchctl.compiler.inputs import (
     own_vms,
     set_fields,
 )
-from vswitchctl.compiler.layout_parts import host_layout, host_view, layout_mtus, layout_settings
+from vswitchctl.compiler.layout_parts import host_layout, layout_mtus, layout_settings
 from vswitchctl.compiler.used_uplinks import KernelUplink
 from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
 from vswitchctl.compiler.wiring_links import add_links
@@ -102,7 +102,6 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
     cache = Cache()
     set_fields(cache, FACT_INPUTS, facts)
     cache.set(LAYOUT, topology)
-    cache.set(host_view, topology)  # A single compilation gains nothing from the view.
     cache.set(FAILED_TUNNELS, frozenset())
     cache.set(HOME_HOST, home)
     cache.set(own_vms, facts.vms)
