@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from math import inf
 from pathlib import Path as FilePath
 
@@ -126,11 +127,15 @@ def _active_networks(seat: Seat, snapshot: Snapshot) -> frozenset[str]:
     return frozenset(network for network in seat.contests if Section.NETWORKS.id(network) in entities)
 
 
+def _has_session(loop: LoopHandle, bridge: str) -> bool:
+    return loop.at(bridge).openflow.connected(bridge)
+
+
 @query
 def _sessions(loop: LoopHandle, snapshot: Snapshot) -> frozenset[str]:
     """Return the bridges that have an OpenFlow session now."""
     bridges = snapshot.last_pass.desired.ovs.bridges
-    return frozenset(bridge for bridge in bridges if loop.at(bridge).openflow.connected(bridge))
+    return frozenset(bridge for bridge in bridges if _has_session(loop, bridge))
 
 
 class Elector(PassWorker):
@@ -143,6 +148,7 @@ class Elector(PassWorker):
         self._file = ElectionFile(state_dir)
         self._timers: dict[SeatKey, UplinkTimers] = {}
         self._lock = threading.Lock()
+        self._has_session = partial(_has_session, loop)
         self._connected_bridges = frozenset[str]()
         # The reconcile loop queues the interrupted heartbeat ports, and each update takes them over.
         self._queued_interruptions = deque[PortKey]()
@@ -155,7 +161,7 @@ class Elector(PassWorker):
         A restarted Open vSwitch has lost its connections, so this host must step back before the pass
         installs the flows again.
         """
-        if self._connected_bridges and not self._connected_bridges <= self._read_inputs().fact(_sessions):
+        if not all(map(self._has_session, self._connected_bridges)):
             with self._lock:
                 self._elect_all(self._read_inputs())
 

@@ -160,13 +160,14 @@ class VlanObserver:
 def has_probe_flows(last_pass: Pass, stored: Stored, uplink: UplinkPlace) -> bool:
     """Check that this host has installed the flows that pass VLAN probe replies to the daemon."""
     outcome = last_pass.outcomes.get(uplink.topology)
-    return (
-        outcome is not None
-        and outcome.generation == stored.generation
-        and uplink.topology not in last_pass.desired.faults
-        and last_pass.ovs is not None
-        and uplink.port in last_pass.ovs.ofports
-    )
+    is_current = outcome is not None and outcome.generation == stored.generation
+    return is_current and is_compiled(last_pass, uplink)
+
+
+def is_compiled(last_pass: Pass, uplink: UplinkPlace) -> bool:
+    """Check that a pass has compiled the flows of an uplink, for which it needs the port's number."""
+    has_port = last_pass.ovs is not None and uplink.port in last_pass.ovs.ofports
+    return has_port and uplink.topology not in last_pass.desired.faults
 
 
 class _Effects(NamedTuple):

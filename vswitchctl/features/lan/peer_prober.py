@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from openflow_apps.lan.vlan_probe import notice, receiving_station, token_of
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
 from vswitchctl.features.lan.fault_location import find_missed_uplinks, find_own_faults
-from vswitchctl.features.lan.health_vlans import select_all_paths
+from vswitchctl.features.lan.health_vlans import is_compiled, select_all_paths
 from vswitchctl.features.lan.peer_reach import REACH, SILENT_VLANS, Path, Reach, Survey, survey_paths
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, is_unplugged, list_seats
@@ -203,8 +203,11 @@ class PeerProber(PassWorker):
     def _conclude(self, subject: _Subject, survey: Survey, snapshot: Snapshot) -> UplinkFinding | None:
         """Return the finding, or None if replies may have been lost for lack of this host's own flows."""
         uplink = subject.uplink
-        stored = snapshot.last_pass.views.get(uplink.topology, subject.stored)
-        is_ready = _has_same_probe_flows(subject, snapshot)
+        views = snapshot.last_pass.views
+        stored = views.get(uplink.topology, subject.stored)
+        # The flows that pass replies to the daemon must still be those with which the probes began.
+        is_same_layout = uplink.topology in views and stored.topology is subject.stored.topology
+        is_ready = is_same_layout and is_compiled(snapshot.last_pass, uplink)
         is_changing = bool(snapshot.last_pass.stale or snapshot.step.total)
         former = subject.finding(snapshot).silent
         if not survey.failed and not former:
@@ -230,19 +233,6 @@ class PeerProber(PassWorker):
         replies = probe_addresses(self._loop.openflow, ofports, subject.uplink, hops, _timeout(len(hops)))
         working = {network for (network, _), has_replied in replies.items() if has_replied}
         return {network: network in working for network, _ in replies}
-
-
-def _has_same_probe_flows(subject: _Subject, snapshot: Snapshot) -> bool:
-    """Check that the flows that pass replies to the daemon are still those with which the probes began."""
-    last_pass = snapshot.last_pass
-    view = last_pass.views.get(subject.uplink.topology)
-    return (
-        view is not None
-        and view.topology is subject.stored.topology
-        and subject.uplink.topology not in last_pass.desired.faults
-        and last_pass.ovs is not None
-        and subject.uplink.port in last_pass.ovs.ofports
-    )
 
 
 def _timeout(probe_count: int) -> float:
