@@ -1,4 +1,4 @@
-"""A host compiles its view of a random topology to the same result as the whole topology."""
+"""A host's view of a random topology gives the compiler and the workers the same results as the whole."""
 
 from __future__ import annotations
 
@@ -11,9 +11,17 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler import layout_parts
 from vswitchctl.compiler.compile import with_placeholder_ofports
+from vswitchctl.features.conntrack.revoked_connections import zones_by_acls
+from vswitchctl.features.lan.inside_networks import is_used_elsewhere
+from vswitchctl.features.lan.mac_announcements import LanEntries
+from vswitchctl.features.lan.seats import list_seats
+from vswitchctl.features.nat.standby_connections import list_local_routers
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.bridge_holders import find_bridge_holders
+from vswitchctl.reconcile.host_views import select_views
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.infrastructure import infrastructure
 
@@ -34,6 +42,19 @@ links:
 """
 
 
+def ask_as_workers_do(stored: Stored, host: str) -> dict[str, object]:
+    topology = stored.topology
+    intent = {topology.name: stored}
+    routers = list_local_routers(intent, host)
+    return {
+        "seats": list(list_seats(intent, host)),
+        "routers": [(local.holder, local.zone, local.router, local.rules) for local in routers],
+        "zones": zones_by_acls(stored, host),
+        "entries": LanEntries(stored).found,
+        "used": {network for network in topology.networks if is_used_elsewhere(topology, network, host)},
+    }
+
+
 def check_view(topology: Topology, host: str) -> Topology:
     stored = allocated(topology)
     desired = compiled_with_ports(stored, Facts(host=host))
@@ -46,6 +67,8 @@ def check_view(topology: Topology, host: str) -> Topology:
     numbers = desired.ovs, with_placeholder_ofports(desired, Facts()).ofports, desired.meter_owners
     holders = find_bridge_holders(desired.views, {}, *numbers)
     assert holders == find_bridge_holders(complete.views, {}, *numbers)
+    viewed = select_views({topology.name: stored}, desired, Pass())[topology.name]
+    assert ask_as_workers_do(viewed, host) == ask_as_workers_do(stored, host)
     return view
 
 

@@ -11,11 +11,12 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.runtime.memo import with_only_fields
 
 
-class HostView(Stored):
+class StoredView(Stored):
     """A stored topology without its ACLs, its groups and most remote endpoints. It is equal only to itself.
 
     It has the fields of `_select_fields`, and the `generation` in which one of them last changed. Reading any
-    other field raises AttributeError.
+    other field raises AttributeError. The topology says on which switches a network has endpoints, but not
+    which ones, so add each new question about it to `tests/property/test_host_view.py`.
     """
 
     __slots__ = ()
@@ -51,6 +52,6 @@ def select_views(intent: Intent, desired: DesiredState, last: Pass) -> Intent:
         if view is None or view.topology is not layout or last.intent[name] is not stored:
             fields = _select_fields(stored, layout)
             if view is None or fields != {field: getattr(view, field) for field in fields}:
-                view = with_only_fields(HostView, {**fields, "generation": stored.generation})
+                view = with_only_fields(StoredView, {**fields, "generation": stored.generation})
         views[name] = view
     return views

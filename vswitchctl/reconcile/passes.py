@@ -149,7 +149,7 @@ class Pass:
     intent: Intent = field(default_factory=dict, repr=False)
     """The topologies from which the pass started."""
     views: Intent = field(default_factory=dict, repr=False)
-    """The `HostView` of each of these topologies."""
+    """The `StoredView` of each of these topologies."""
 
 
 class Watcher:

@@ -27,12 +27,13 @@ def lacking_inside_networks(stored: Stored, seat: Seat, reach: Reach) -> frozens
     outside = set()
     for router in topology.routers.values():
         for network in lost.intersection(router.networks):
-            if router.outside in seat.outside and _is_used_elsewhere(topology, network, seat.uplink.host):
+            if router.outside in seat.outside and is_used_elsewhere(topology, network, seat.uplink.host):
                 outside.add(router.outside)
     return frozenset(outside)
 
 
-def _is_used_elsewhere(topology: Topology, network: str, host: str) -> bool:
+def is_used_elsewhere(topology: Topology, network: str, host: str) -> bool:
+    """Check whether another host has an endpoint in a network. A host's view keeps one on each switch."""
     places = placement(topology)
     members = index_nodes(topology).members.get(network, ())
     return any(places.get(node, host) != host for node, _, _ in members)
