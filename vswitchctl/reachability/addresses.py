@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from vswitchctl.model.identifiers import split_address, strip_prefix_length
 from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
 from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.runtime.memo import function_cache
 
 T = TypeVar("T")
 
@@ -38,6 +39,7 @@ def range_text(addresses: Ranges) -> str:
     return first if first == last else f"{first}-{last}"
 
 
+@function_cache(maxsize=1 << 14)
 def parse_address(text: str) -> int:
     """Return the number of an address. A prefix length is ignored."""
     return number_of(*parse_ip_address(strip_prefix_length(text)))
@@ -49,14 +51,16 @@ def single_addresses(texts: Iterable[str]) -> Ranges:
 
 def subnets(texts: Iterable[object]) -> Ranges:
     """Return all addresses of some subnets. An address without a prefix length stands for itself."""
-    pairs = []
-    for text in map(str, texts):
-        first = parse_address(text)
-        length = split_address(text).prefix_length
-        size = 1 if length is None else 1 << (ADDRESS_BITS[version_of(first)] - length)
-        start = first - (first % size)  # Clear the host bits.
-        pairs.append((start, start + size))
-    return Ranges.of(pairs)
+    return Ranges.of(map(_parse_subnet, map(str, texts)))
+
+
+@function_cache(maxsize=1 << 14)
+def _parse_subnet(text: str) -> tuple[int, int]:
+    first = parse_address(text)
+    length = split_address(text).prefix_length
+    size = 1 if length is None else 1 << (ADDRESS_BITS[version_of(first)] - length)
+    start = first - (first % size)  # Clear the host bits.
+    return start, start + size
 
 
 def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:

@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from typing import Final, NamedTuple
 
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.topology import list_assertions
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
@@ -190,9 +191,10 @@ def _declared_labels(topology: Topology, name: str, node: Namespace | Vm, nic: s
 @derived(*GRAPH)
 def declared_addresses(topology: Topology) -> Mapping[str, Ranges]:
     """Return the addresses that interfaces, gateways and NAT have in each network."""
-    taken = {name: [single_addresses(network.gateway)] for name, network in topology.networks.items()}
-    for station in declared_stations(topology):
-        taken[station.port.network].append(station.addresses)
+    texts = {name: list(network.gateway) for name, network in topology.networks.items()}
+    for interface in index_nodes(topology).interfaces.values():
+        texts[interface.network] += interface.ip
+    taken = {name: [single_addresses(addresses)] for name, addresses in texts.items()}
     for router in topology.routers.values():
         if router.outside:
             for (first, last), _ in outer_ranges(router):

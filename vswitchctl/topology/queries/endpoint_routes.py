@@ -6,11 +6,20 @@ The compiler installs these routes, and the assertions, `verify` and `trace` rel
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv6Address,
+    IPv6Interface,
+    ip_address,
+    ip_interface,
+    ip_network,
+)
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_address, split_end
+from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
 from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
 from vswitchctl.topology.queries.dhcp import has_default_route
 from vswitchctl.topology.queries.routing import (
@@ -124,8 +133,16 @@ def _guest_routes(topology: Topology, vm: Vm) -> Iterator[EndpointRoute]:
         if interface.network not in router_of(topology):
             continue
         for gateway in routed_subnets(topology.networks[interface.network]).values():
-            if any(gateway in ip_interface(text).network for text in interface.ip):
+            if any(_is_in_prefix(gateway, text) for text in interface.ip):
                 yield EndpointRoute(name, _DEFAULT[gateway.version], str(gateway))
+
+
+def _is_in_prefix(address: IPv4Address | IPv6Address, prefix: str) -> bool:
+    """Compare numbers, because `ipaddress` would take a third of the time that the model of a site needs."""
+    text, length = split_address(prefix)
+    version, number = parse_ip_address(text)
+    host_bits = 0 if length is None else ADDRESS_BITS[version] - length
+    return version == address.version and number >> host_bits == int(address) >> host_bits
 
 
 def _connected_routes(node: EndpointNode) -> Iterator[EndpointRoute]:
