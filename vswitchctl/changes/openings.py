@@ -30,6 +30,9 @@ PAUSE: Final = 1.0
 MAX_DELAY: Final = 30.0
 """If the writes do not pause, the comparison begins this many seconds after the first of them."""
 
+KEEP_MODELS: Final = 60.0
+"""The models stay cached for this many seconds, because the next write is compared with the last one."""
+
 MAX_WAITING: Final = 200
 """If more writes are waiting, a further write is compared together with the last one of its topology."""
 
@@ -58,6 +61,7 @@ class Openings(Worker):
         self._lock = threading.Lock()
         self._waiting = deque[_Write]()
         self._cache = DerivedCache()
+        self._keep_until = 0.0
 
     def notice(self, before: Topology, after: Topology, operation: OperationView) -> None:
         """Remember a write that has stored a new generation, and return at once."""
@@ -80,18 +84,25 @@ class Openings(Worker):
         """Compare the oldest write if it is due, and return the seconds until the next look."""
         with self._lock:
             if not self._waiting:
-                self._cache = DerivedCache()  # This frees the models.
-                return None
+                return self._free_models_if_due()
             due = min(self._waiting[-1].time + PAUSE, self._waiting[0].time + MAX_DELAY)
             delay = due - time.monotonic()
             if delay > 0:
                 return delay
             write = self._waiting.popleft()
         event = self._compare(write)
+        self._keep_until = time.monotonic() + KEEP_MODELS
         if event is not None:
             LOG.info("%s", event.message, extra={"topology": event.topology})
             self._journal.record(event)
         return 0.0
+
+    def _free_models_if_due(self) -> float | None:
+        delay = self._keep_until - time.monotonic()
+        if delay > 0:
+            return delay
+        self._cache = DerivedCache()
+        return None
 
     def _compare(self, write: _Write) -> NewEvent | None:
         if not _may_have_outside(write.after):
