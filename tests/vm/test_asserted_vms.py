@@ -40,17 +40,23 @@ def join(host: Hypervisor, stack: HypervisorStack, name: str, network: str, grou
     """Boot a VM with the address that vswitchctl assigns to it. Return its console and that address."""
     host.define(name, Nic(mac, kind="network", source=network, portgroup=group))
     console = host.boot(name)
+    return console, configure(stack, console, name, mac)
+
+
+def configure(stack: HypervisorStack, console, name: str, mac: str) -> str:
+    """Give a guest the address that its NIC has now, and return that address."""
     (address,) = until(lambda: nics(stack, name).get(mac, {}).get("addresses"), "the VM has an address")
     gateway = address.rpartition(".")[0] + ".1"
     assert console.succeeds(
-        f"ip link set eth0 up; ip addr add {address} dev eth0; ip route add default via {gateway}"
+        f"ip link set eth0 up; ip -4 addr flush eth0; ip addr add {address} dev eth0; "
+        f"ip route add default via {gateway}"
     )
-    return console, address.partition("/")[0]
+    return address.partition("/")[0]
 
 
 def test_random_assertions_hold_for_the_vms_that_join(host: Hypervisor, stack: HypervisorStack) -> None:
     stack.apply_text(yaml.safe_dump(asserted_document(SEEDS[0])))
-    consoles, vms, checked = {}, [], {"never": 0, "always": 0}
+    consoles, checked = {}, {"never": 0, "always": 0}
 
     def works(sender: Actor, receiver: Actor, service: Service) -> bool:
         address = receiver.addresses[0]
@@ -61,10 +67,8 @@ def test_random_assertions_hold_for_the_vms_that_join(host: Hypervisor, stack: H
 
     with ExitStack() as cleanup:
         for name, (network, group, mac) in VMS.items():
-            consoles[name], address = join(host, stack, name, network, group, mac)
+            consoles[name], _ = join(host, stack, name, network, group, mac)
             cleanup.enter_context(closing(consoles[name]))
-            names = [{"portgroup": f"{network}/{group}"}, {"interface": f"{network}/{name}"}]
-            vms.append(Actor(name, network, names, [address], is_joined=True))
         for name in ("w2", "w3", "d2"):
             cleanup.enter_context(
                 listening_socket(Path(f"/proc/{host.machine.pid}/root/run/netns/{name}"), 80)
@@ -72,6 +76,11 @@ def test_random_assertions_hold_for_the_vms_that_join(host: Hypervisor, stack: H
         for seed in SEEDS:
             document = asserted_document(seed)
             stack.apply_text(yaml.safe_dump(document))
+            vms = []
+            for name, (network, group, mac) in VMS.items():  # A document may assign another address.
+                address = configure(stack, consoles[name], name, mac)
+                names = [{"portgroup": f"{network}/{group}"}, {"interface": f"{network}/{name}"}]
+                vms.append(Actor(name, network, names, [address], is_joined=True))
             model = BruteForce(document)
             declared = [actor for actor in model.actors if not actor.is_joined]
             pairs = [pair for pair in permutations((*vms, *declared), 2) if pair[0] in vms or pair[1] in vms]
