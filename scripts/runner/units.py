@@ -78,7 +78,8 @@ class Unit:
 SCRIPTS: Final = (
     Unit("scripts/lint", "quick"),
     Unit("scripts/page --check", "quick"),
-    Unit("scripts/lowest", "full"),
+    Unit("scripts/library-versions lowest", "full"),
+    Unit("scripts/library-versions highest", "full"),
     Unit("scripts/other-debian", "full"),
     Unit("scripts/other-debian --testing", "full"),
     Unit("scripts/try-package", "full"),

@@ -15,6 +15,9 @@ DATA_FORMATS: Final = ("json", "yaml")
 FILE_OR_FORMAT: Final = "FILE|FORMAT"
 """The metavar of an option --output that takes both a file, such as shop.yaml, and a data format."""
 
+TEXT_FORM: Final = "form"
+"""The parameter of an option --format that chooses among forms of text, and so also takes a data format."""
+
 JSON_FLAGS: Final = ("--json", "-json")
 YAML_FLAG: Final = "--yaml"
 FILE_OPTIONS: Final = ("-f", "--file", "--filename")
@@ -133,11 +136,8 @@ def requested_format(word: Word, options: dict[str, Any]) -> str:
     if declared.metavar == FILE_OR_FORMAT:
         is_file_name = "." in name or "/" in name
         return "" if is_file_name else _require_data_format(word, name, takes_file=True)
-    # The command gives the option a meaning of its own. The values json and yaml still request a data
-    # format if the option has a fixed list of choices without json.
-    choices = getattr(declared.type, "choices", None)
-    lacks_json_choice = choices is not None and "json" not in choices
-    return name if name in DATA_FORMATS and lacks_json_choice else ""
+    is_text_form = declared.name == TEXT_FORM
+    return name if name in DATA_FORMATS and is_text_form else ""
 
 
 def _require_data_format(word: Word, name: str, *, takes_file: bool) -> str:
