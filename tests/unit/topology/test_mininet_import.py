@@ -258,7 +258,7 @@ def test_a_script_is_read_as_people_save_it(content: bytes) -> None:
         (f"import mn_wifi\n{PAIR}".encode(), "lab.py:1", "Forks of Mininet are not supported"),
         (f"{PAIR}topos['other'] = Pair".encode(), "lab.py", "choose one with --topo: pair, other"),
         (b"", "lab.py", "neither builds a Mininet() nor defines a Topo"),
-        (b"import time\nwhile True: time.sleep(1)", "lab.py:2", "let it start its network"),
+        (b"import time\nwhile True: time.sleep(1)", "lab.py:2", "its controller or another program, start"),
         (b"import os\nos._exit(3)", "the script ended its process with the exit code 3", "let it run"),
     ],
     ids=range(11),
@@ -444,6 +444,14 @@ def test_a_link_that_differs_by_direction_gets_the_values_of_its_first_end() -> 
     assert topology.links[0].emulate.rate == "100mbit"
     assert "different parameters for the second end of a link (h1--s1)" in notes
     assert "the link parameter 'use_tbf' (h1--s1)" in notes
+
+
+def test_an_app_that_runs_tc_learns_that_the_daemon_restores_the_qdiscs() -> None:
+    recording = recorded()
+    for port in recording.links[0]:
+        port.shaping = {"bw": "100"}
+    assert "runs tc or sets queues on a link, delete that key there (h1--s1)" in converted(recording)[1]
+    assert "runs tc" not in converted(recorded())[1]
 
 
 def test_a_port_name_that_cannot_be_kept_is_noted() -> None:

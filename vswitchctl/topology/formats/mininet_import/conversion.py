@@ -7,7 +7,7 @@ from collections import Counter
 from dataclasses import dataclass
 from ipaddress import ip_interface
 from itertools import pairwise
-from typing import Any
+from typing import Any, Final
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import controller_address
@@ -22,6 +22,11 @@ from vswitchctl.topology.formats.mininet_import.shaping import emulation
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.similar_names import list_some
+
+_KEPT_QDISCS: Final = (
+    "link parameters became the key 'emulate', whose qdiscs the daemon restores. If your app runs tc or sets "
+    "queues on a link, delete that key there"
+)
 
 
 @dataclass(frozen=True)
@@ -159,6 +164,8 @@ class _Converter:
             "emulate": emulation(self._recording, a, b),
         }
         self._links.append({key: value for key, value in link.items() if value})
+        if ofports and link["emulate"]:
+            self._change(_KEPT_QDISCS, f"{a.node}--{b.node}")
         numbered = Link.model_construct(ends=(ends[0], ends[1]), ofports=ofports)
         for port in (a, b):
             node = self._names[port.node]

@@ -129,7 +129,10 @@ class Run:
         return answer
 
     def _give_up(self, *_: object) -> NoReturn:
-        remedy = f"let it start its network within {SECONDS_TO_BUILD} seconds, without waiting for a program"
+        remedy = (
+            "if it waits for its controller or another program, start that first. It must start its network "
+            f"within {SECONDS_TO_BUILD} seconds and {MAX_SLEEPS:,} calls of sleep, which return at once"
+        )
         self._interrupt(traceback.extract_stack(), "kept waiting or running", remedy)
 
     def _interrupt(self, stack: traceback.StackSummary, event: str, remedy: str = "") -> NoReturn:
