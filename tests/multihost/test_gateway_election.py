@@ -58,7 +58,7 @@ def test_a_host_takes_the_gateway_back_only_with_its_vlan_and_without_loss(lab: 
     (left,) = lab.changes(FIRST)[known:]
     assert "has no carrier" in left["message"]
     known = len(lab.changes(SECOND))
-    with lab.dropping("iifname uplink2-0 vlan id 100", "oifname uplink2-0 vlan id 100"):
+    with lab.without_vlan("hv2", 100):
         lab.site.run("ip", "link", "set", "uplink2-0", "up")
         time.sleep(PROBATION_TIME + HANDOVER_TIME)
         assert lab.succeeds(SECOND, "ip", "netns", "exec", "guest", "ping", "-c1", "-W2", SERVER)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import ExitStack
 
 import pytest
 
@@ -42,11 +42,6 @@ def lab(shared_lab: NatSite) -> NatSite:
     return shared_lab
 
 
-def without_vlan(lab: NatSite, host: str, vlan: int) -> AbstractContextManager[None]:
-    port = f"uplink{host[-1]}-0"
-    return lab.dropping(f"iifname {port} vlan id {vlan}", f"oifname {port} vlan id {vlan}")
-
-
 def history(lab: NatSite, network: str) -> list[list[dict[str, str]]]:
     return [lab.changes(host, network) for host in lab.order]
 
@@ -77,7 +72,7 @@ def test_a_restarted_switch_gets_its_connections_back_before_its_gateways(
 
 def test_losing_one_outside_network_leaves_the_other_alone(lab: NatSite) -> None:
     before = history(lab, "wan")
-    with lab.downloads("desk", "provider"), without_vlan(lab, "hv3", OUTSIDE_VLAN):
+    with lab.downloads("desk", "provider"), lab.without_vlan("hv3", OUTSIDE_VLAN):
         lab.wait_for_active("hv2")
         assert lab.nat_works()
         time.sleep(HANDOVER_TIME)
@@ -89,7 +84,7 @@ def test_a_host_that_returns_without_the_vlan_of_the_heartbeats_takes_nothing(la
     lab.wait_for_active("hv2")
     lab.wait_for_active("hv2", "wan")
     before = history(lab, "outside")
-    with lab.downloads("desk", "provider"), without_vlan(lab, "hv3", OUTSIDE_VLAN):
+    with lab.downloads("desk", "provider"), lab.without_vlan("hv3", OUTSIDE_VLAN):
         began = time.monotonic()
         lab.site.run("ip", "link", "set", "uplink3-0", "up")
         until(lambda: lab.is_active("hv3", "wan"), "it takes the network that it has", 3 * PROBATION_TIME)
@@ -110,7 +105,7 @@ def test_a_standby_host_whose_vlan_returns_to_the_router_first_takes_nothing(lab
     to_peers = f"iifname uplink1-0 oifname {{ uplink2-0, uplink3-0 }} vlan id {OUTSIDE_VLAN}"
     from_peers = f"oifname uplink1-0 iifname {{ uplink2-0, uplink3-0 }} vlan id {OUTSIDE_VLAN}"
     with ExitStack() as partition:
-        with without_vlan(lab, "hv1", OUTSIDE_VLAN):
+        with lab.without_vlan("hv1", OUTSIDE_VLAN):
             until(is_cut_off, "the standby host misses its VLAN")
             lab.wait_for_active("hv3")
             partition.enter_context(lab.dropping(to_peers, from_peers, table="partition"))
@@ -125,7 +120,7 @@ def test_a_standby_host_whose_vlan_returns_to_the_router_first_takes_nothing(lab
 def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(lab: NatSite) -> None:
     before = history(lab, "outside")
     with lab.downloads("postbox"):
-        with without_vlan(lab, "hv3", 103):
+        with lab.without_vlan("hv3", 103):
             lab.apply(WITH_EMPTY_NETWORK)
             time.sleep(COMPARE_TIME + HANDOVER_TIME)
             lab.apply(THREE_HOSTS)
@@ -139,7 +134,7 @@ def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(lab: NatSi
 def test_a_host_without_an_inside_vlan_gets_no_nat_even_from_a_host_in_maintenance(lab: NatSite) -> None:
     before = history(lab, "wan")
     with lab.downloads("postbox"), lab.downloads("public"):
-        with without_vlan(lab, "hv3", DB_VLAN):
+        with lab.without_vlan("hv3", DB_VLAN):
             check_status(lab, "does not carry VLAN 102")
             lab.wait_for_active("hv2")
             assert "host hv3 has lost a VLAN" in lab.changes("hv2")[-1]["message"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import socket
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from tests.support.installed.sockets import connect, listen, open_socket
@@ -130,15 +130,32 @@ class NatSite(Lab):
         views = json.loads(self.output("hv1", "vswitchctl", "show", "health", "--json"))
         return {(view["host"], view["entity"]): view["health"] for view in views if view["kind"] == "gateway"}
 
-    @contextmanager
-    def dropping(self, *matches: str, table: str = "switch") -> Iterator[None]:
+    def dropping(self, *matches: str, table: str = "switch") -> AbstractContextManager[None]:
         """Make the physical switch drop the frames that one of the matches of nftables selects.
 
         Nested blocks need different names for their `table`.
         """
-        rules = "".join(f"add rule bridge {table} ports {match} drop;" for match in matches)
-        chain = f"add chain bridge {table} ports {{ type filter hook forward priority 0; }};"
-        self.site.run("nft", f"add table bridge {table}; {chain} {rules}")
+        return self._filtering(table, {"forward": matches})
+
+    def without_vlan(self, host: str, vlan: int) -> AbstractContextManager[None]:
+        """Take a VLAN off a host's switch port, which then learns no addresses in it either.
+
+        A Linux bridge learns before its hook `forward`, so `dropping` lets the host draw addresses to itself.
+        """
+        port = f"uplink{host[-1]}-0"
+        drops = {
+            "prerouting": [f"iifname {port} vlan id {vlan}"],
+            "forward": [f"oifname {port} vlan id {vlan}"],
+        }
+        return self._filtering("switch", drops)
+
+    @contextmanager
+    def _filtering(self, table: str, drops_by_hook: Mapping[str, Sequence[str]]) -> Iterator[None]:
+        commands = [f"add table bridge {table}"]
+        for hook, matches in drops_by_hook.items():
+            commands.append(f"add chain bridge {table} at_{hook} {{ type filter hook {hook} priority 0; }}")
+            commands += [f"add rule bridge {table} at_{hook} {match} drop" for match in matches]
+        self.site.run("nft", "; ".join(commands))
         try:
             yield
         finally:
