@@ -57,15 +57,19 @@ def held_devices() -> list[tuple[int, str, str]]:
     return [(link["ifindex"], link["ifname"], link.get("ifalias", "")) for link in held]
 
 
-def await_refusals(stack: Stack, holder: str, *names: str) -> None:
+def await_reasons(stack: Stack, *reasons: str) -> None:
     def are_reported() -> bool:
         report = str([stack.get(path) for path in ("/topologies", "/nodes", "/links", "/networks")])
-        return all(f"'{name}' belongs to {holder}/" in report for name in names)
+        return all(reason in report for reason in reasons)
 
-    until(are_reported, "the names are refused")
+    until(are_reported, f"the status says {reasons}")
 
 
-def test_a_generated_name_stays_with_its_holder(stack: Stack, tmp_path: Path) -> None:
+def await_refusals(stack: Stack, holder: str, *names: str) -> None:
+    await_reasons(stack, *(f"'{name}' belongs to {holder}/" for name in names))
+
+
+def test_a_generated_name_stays_with_its_holder(stack: Stack, tmp_path: Path, datapath: str) -> None:
     file = tmp_path / "topology.yaml"
     file.write_text(GENERATING)
     stack.apply(file)
@@ -75,7 +79,12 @@ def test_a_generated_name_stays_with_its_holder(stack: Stack, tmp_path: Path) ->
         assert "generates that name" in " ".join(stack.call(*command, str(file)).stderr.split())
 
     store_unchecked(stack, NAMING + UPLINK)
-    await_refusals(stack, "generating", PORT_A, PORT_B, PORT_C, SERVICE)
+    await_refusals(stack, "generating", PORT_A, PORT_B, SERVICE)
+    if datapath == "system":  # The check of an uplink's NIC comes first there.
+        await_reasons(stack, f"'{PORT_C}' cannot become a bridge port, because it is a member of the bridge")
+    else:
+        await_refusals(stack, "generating", PORT_C)
+    assert PORT_C not in stack.vsctl("list-ports", "br0")
     assert held_devices() == before
     assert stack.in_sync("generating")
     for address in ("10.2.0.12", "10.2.0.13"):
