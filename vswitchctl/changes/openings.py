@@ -65,6 +65,11 @@ class Openings(Worker):
 
     def notice(self, before: Topology, after: Topology, operation: OperationView) -> None:
         """Remember a write that has stored a new generation, and return at once."""
+        if not _may_have_outside(after):
+            return
+        # A waiting write must not keep the data alive that was derived from its topologies.
+        before = with_own_cache(before, DerivedCache())
+        after = with_own_cache(after, DerivedCache())
         write = _Write(operation.generation, before, after, operation, time.monotonic())
         with self._lock:
             if len(self._waiting) >= MAX_WAITING:
@@ -105,8 +110,6 @@ class Openings(Worker):
         return None
 
     def _compare(self, write: _Write) -> NewEvent | None:
-        if not _may_have_outside(write.after):
-            return None
         before = with_own_cache(write.before, self._cache)
         after = with_own_cache(write.after, self._cache)
         summary = summarize_traffic(before, after, only_new_access=True)
