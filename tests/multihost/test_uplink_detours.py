@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack
@@ -98,6 +99,15 @@ class TestTwoHosts:
             wait_for_failures(lab, whole_uplink("hv2"))
             lab.site.run("ip", "link", "set", "uplink2-0", "up")
         lab.wait_for_problem("is flapping", "stays out of use for another")
+
+        def list_consequences() -> list[list[str]]:
+            status = json.loads(lab.on("hv1", "vswitchctl", "status", "--json").stdout)
+            return [problem["consequences"] for problem in status["problems"]]
+
+        # The other host misses the heartbeats only after a while, and that must not be a second problem.
+        until(lambda: "lost redundancy" in str(list_consequences()), "the gateways are listed", scaled(15))
+        (problem,) = lab.problems()
+        assert "is flapping" in problem
 
     def test_a_dead_router_or_peer_moves_nothing(self, lab: DetourSite) -> None:
         with lab.dropping("iifname trunk-far"):

@@ -5,9 +5,10 @@ A health report uses these IDs to refer to the failure that caused its fault.
 
 from __future__ import annotations
 
+from vswitchctl.diagnostics.health.root_causes import FLAPS
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.health import host_cause, switch_cause, uplink_cause
+from vswitchctl.model.views.health import LINK, host_cause, switch_cause, uplink_cause
 
 
 def host_causes(host: str) -> tuple[str, ...]:
@@ -18,6 +19,11 @@ def host_causes(host: str) -> tuple[str, ...]:
 def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
     """Return the root cause IDs for a failure of an uplink, of its host, or of Open vSwitch."""
     return *host_causes(host), uplink_cause(host, topology.name, Section.NODES.id(uplink))
+
+
+def flapping_cause(topology: str, ends: tuple[str, str], network: str = "") -> str:
+    """Return the root cause ID that means "this link flaps", or with `network`, "this network on it"."""
+    return f"{LINK}{topology}/{'--'.join(ends)}{FLAPS} {network}".rstrip()
 
 
 def dhcp_cause(host: str, topology: str, network: str) -> str:

@@ -21,6 +21,9 @@ NAMED_DIRECTLY: Final = {
 A VLAN also fails towards a dead host, but that does not explain a silent router or a VM on another host.
 """
 
+FLAPS: Final = " flaps"
+"""The end of the cause ID of a whole link that flaps. No name can contain the space."""
+
 
 def group_by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
     """Group faults by their cause."""
@@ -73,7 +76,9 @@ def _possible_causes(
     causes = []
     for cause in fault.explained_by:
         underlying = faults_by_cause.get(cause, ())
-        if not _is_down(underlying) or _is_unrelated_vlan(fault, underlying, faults_by_cause):
+        # A flapping link is only degraded, but carries nothing while it waits.
+        is_out_of_use = _is_down(underlying) or (bool(underlying) and cause.endswith(FLAPS))
+        if not is_out_of_use or _is_unrelated_vlan(fault, underlying, faults_by_cause):
             continue
         if not _leads_to(cause, own_cause, explanations):
             causes.append(cause)

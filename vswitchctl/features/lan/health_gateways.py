@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.health.causes import uplink_causes
+from vswitchctl.diagnostics.health.causes import flapping_cause, uplink_causes
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.features.lan.election import Candidate, heard_standing
 from vswitchctl.features.lan.gateway_layout import Gateway, gateways_of
@@ -22,6 +22,8 @@ from vswitchctl.model.views.health import Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.graph.paths import pair, wires
+from vswitchctl.topology.queries.infrastructure import infrastructure
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
 """The seconds to wait for a failover peer's heartbeats before reporting the peer as lost.
@@ -253,10 +255,14 @@ def judge_gateway(
     causes: list[str] = []
     for suspect in suspects:
         causes += uplink_causes(topology, suspect.host, suspect.uplink)
+    causes += [vlan_cause(topology.name, network) for network in networks]
+    bridges = wires(infrastructure(topology)).attached[gateway.network]
+    for peer in fault.peers:
+        causes.append(flapping_cause(topology.name, pair(bridges[peer.uplink], peer.uplink)))
     return view(
         severity=Health.DEGRADED,
         reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {fault.symptom}",
         remedy=fault.remedy,
         cause=f"heartbeats:{topology.name}",
-        explained_by=(*causes, *(vlan_cause(topology.name, network) for network in networks)),
+        explained_by=tuple(causes),
     )

@@ -6,12 +6,13 @@ import time
 from collections.abc import Iterator
 from math import ceil
 
+from vswitchctl.diagnostics.health.causes import flapping_cause
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.features.links.holds import link_up_command
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.flapping import FlappingLink
 from vswitchctl.model.state.resources import DesiredState
-from vswitchctl.model.views.health import LINK, Health
+from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.plurals import counted
 
@@ -34,7 +35,7 @@ def observe_flapping(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fau
             remedy="Find the cause, such as a loose cable. To end the wait, run: "
             + link_up_command(flapping.link),
             ports=tuple(port.name for port in flapping.ports),
-            cause=f"{LINK}{topology}/{'--'.join(ends)} flaps {flapping.network}".rstrip(),
+            cause=flapping_cause(topology, ends, flapping.network),
             area="paths",
             check="links",
         )
