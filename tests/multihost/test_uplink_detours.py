@@ -31,7 +31,7 @@ def dead_port(lab: DetourSite, host: str) -> AbstractContextManager[None]:
     return lab.dropping(f"iifname {port}", f"oifname {port}", table=f"port_of_{host}")
 
 
-def without_vlan(lab: DetourSite, host: str, network: str) -> AbstractContextManager[None]:
+def unable_to_send(lab: DetourSite, host: str, network: str) -> AbstractContextManager[None]:
     return lab.dropping(f"iifname uplink{host[-1]}-0 vlan id {VLANS[network]}")
 
 
@@ -85,7 +85,7 @@ class TestTwoHosts:
             assert_all_works(traffic)
 
     def test_a_fault_that_either_host_may_have_moves_nothing(self, lab: DetourSite) -> None:
-        with without_vlan(lab, "hv2", "plain"):
+        with unable_to_send(lab, "hv2", "plain"):
             lab.wait_for_problem("VLAN 105", "no host has located the fault")
             assert_failures_stay(lab)
             assert lab.on("hv1", "vswitchctl", "trace", "plain-1", "plain-2").returncode == 2
@@ -136,7 +136,7 @@ def test_hosts_that_disagree_cause_no_loop(tmp_path: Path, monkeypatch: pytest.M
             wait_for_failures(lab, whole_uplink("hv3"))
             assert_all_works(traffic)
         wait_for_failures(lab)
-        with without_vlan(lab, "hv3", "plain"):
+        with unable_to_send(lab, "hv3", "plain"):
             lab.wait_for_problem("VLAN 105", "needs release 0.11.0 on all hosts", host="hv3")
             copies = traffic.count_broadcasts()
             assert (copies["plain-1>plain-2"], copies["plain-3>plain-2"], max(copies.values())) == (1, 0, 1)
@@ -145,7 +145,7 @@ def test_hosts_that_disagree_cause_no_loop(tmp_path: Path, monkeypatch: pytest.M
             lab.ok("fail", "daemon", "hv1")
         wait_for_failures(lab)
         assert max(traffic.count_broadcasts().values()) == 1
-        with without_vlan(lab, "hv2", "plain"):
+        with unable_to_send(lab, "hv2", "plain"):
             lab.problems("hv3")  # This probes the VLANs at once.
             wait_for_failures(lab, ("rack-br-2", "rack-br-2 lacks plain"))
             assert max(traffic.count_broadcasts().values()) == 1

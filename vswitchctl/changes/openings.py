@@ -21,6 +21,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.worker import Worker
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 
 LOG = logging.getLogger(__name__)
 
@@ -60,7 +61,8 @@ class Openings(Worker):
         self._journal = journal
         self._lock = threading.Lock()
         self._waiting = deque[_Write]()
-        self._cache = DerivedCache()
+        self._last: Topology | None = None
+        """The topology that was compared last. Its cache holds the models."""
         self._keep_until = 0.0
 
     def notice(self, before: Topology, after: Topology, operation: OperationView) -> None:
@@ -106,12 +108,14 @@ class Openings(Worker):
         delay = self._keep_until - time.monotonic()
         if delay > 0:
             return delay
-        self._cache = DerivedCache()
+        self._last = None
         return None
 
     def _compare(self, write: _Write) -> NewEvent | None:
-        before = with_own_cache(write.before, self._cache)
-        after = with_own_cache(write.after, self._cache)
+        # The database builds new objects for a stored topology, whose model would not be found in the cache.
+        before = reuse_unchanged_objects(write.before, self._last or write.before)
+        after = reuse_unchanged_objects(write.after, before)
+        self._last = after
         summary = summarize_traffic(before, after, only_new_access=True)
         openings = [line.change for line in summary.lines if line.change.networks[0] == OUTSIDE]
         if not openings and summary.is_complete:

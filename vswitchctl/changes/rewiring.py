@@ -162,10 +162,13 @@ class Rewiring:
     @cached_property
     def renamed_networks(self) -> Mapping[str, str]:
         """Return the new name of each network that a new network with the same subnets replaces."""
+        removed = self.old.networks.keys() - self.new.networks.keys()
+        if not removed:
+            return {}
         renamed = {}
         for end in self.touched:
             old = self.interfaces[end]
-            if old.network in self.new.networks:
+            if old.network not in removed:
                 continue
             new = self.settings_after(end)
             if new is None or new.network in self.old.networks:
@@ -177,7 +180,7 @@ class Rewiring:
             self.new.networks[name].subnets: name
             for name in self.new.networks.keys() - self.old.networks.keys()
         }
-        for name in self.old.networks.keys() - self.new.networks.keys():
+        for name in removed:
             subnets = self.old.networks[name].subnets
             if subnets in added:
                 renamed.setdefault(name, added[subnets])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import closing
+from itertools import pairwise
 from queue import Queue
 from types import SimpleNamespace
 
@@ -14,11 +15,19 @@ from vswitchctl.changes import openings
 from vswitchctl.changes.openings import Openings
 from vswitchctl.changes.traffic import summary
 from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.reachability.stations import declared_stations
 
 EXPOSED = ("198.51.100.11: web/web1", "198.51.100.11: db")
 CLOSED = edited_text(EXPOSED)
 OPEN = edited_text(EXPOSED, ("[5432], from: {group: frontends}", "[22]"))
 INSIDE = edited_text(EXPOSED, ("[6379]", "[6379, 6380]"))
+
+
+def operation_of(number: int) -> OperationView:
+    return OperationView(
+        id=f"op{number}", topology="shop", kind="apply", generation=number + 1,
+        state=OperationState.RUNNING, by="token ci",
+    )  # fmt: skip
 
 
 @pytest.fixture
@@ -31,11 +40,7 @@ def first_event(monkeypatch):
         topologies = [named(text=text).topology for text in texts]
         with closing(Openings(SimpleNamespace(record=events.put))) as worker:
             for number in range(1, len(texts)):
-                operation = OperationView(
-                    id=f"op{number}", topology="shop", kind="apply", generation=number + 1,
-                    state=OperationState.RUNNING, by="token ci",
-                )  # fmt: skip
-                worker.notice(topologies[number - 1], topologies[number], operation)
+                worker.notice(topologies[number - 1], topologies[number], operation_of(number))
             assert events.empty()
             worker.start()
             return events.get(timeout=60)
@@ -109,3 +114,23 @@ def test_a_removed_network_opens_only_what_a_rule_allows_for_its_subnet():
     assert openings_between(with_spare_network(OPEN), OPEN) == []
     trusting = edited_text(EXPOSED, ("[5432], from: {group: frontends}", "[22], from: 10.9.0.0/24"))
     assert openings_between(with_spare_network(trusting), trusting) == ["tcp 22 from 10.9.0.0/24 to db:eth0"]
+
+
+def test_the_model_of_one_write_serves_the_next_one(monkeypatch):
+    """Each text is parsed anew, as the database builds new objects for each stored generation."""
+    monkeypatch.setattr(openings, "PAUSE", 0.0)
+    compared = Queue()
+
+    def summarize(before, after, **options):
+        compared.put((declared_stations(before), declared_stations(after)))
+        return summary.summarize_traffic(before, after, **options)
+
+    monkeypatch.setattr(openings, "summarize_traffic", summarize)
+    texts = [OPEN, with_spare_network(OPEN), OPEN]
+    with closing(Openings(SimpleNamespace(record=lambda event: None))) as worker:
+        for number, pair in enumerate(pairwise(texts), 1):
+            worker.notice(*(named(text=text).topology for text in pair), operation_of(number))
+        worker.start()
+        _, after_first = compared.get(timeout=60)
+        before_second, _ = compared.get(timeout=60)
+    assert before_second is after_first
