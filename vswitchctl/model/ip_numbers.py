@@ -17,6 +17,18 @@ def parse_ip_address(address: str) -> tuple[int, int]:
     return version, int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
 
 
+def parse_prefix(prefix: str) -> tuple[int, range]:
+    """Parse a subnet or an interface address into (IP version, the integer values of its subnet).
+
+    An address without a prefix length stands for itself.
+    """
+    address, _, length = prefix.partition("/")
+    version, number = parse_ip_address(address)
+    size = 1 << (ADDRESS_BITS[version] - int(length)) if length else 1
+    start = number - (number % size)  # Clear the host bits.
+    return version, range(start, start + size)
+
+
 def is_link_local(version: int, address: int) -> bool:
     """Check whether an address lies in fe80::/10 (RFC 4291 section 2.4)."""
     first_ten_bits = address >> (128 - 10)

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final, TypeVar
 
-from vswitchctl.model.identifiers import split_address, strip_prefix_length
-from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
+from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.ip_numbers import parse_ip_address, parse_prefix
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.runtime.memo import function_cache
 
@@ -56,11 +56,8 @@ def subnets(texts: Iterable[object]) -> Ranges:
 
 @function_cache(maxsize=1 << 14)
 def _parse_subnet(text: str) -> tuple[int, int]:
-    first = parse_address(text)
-    length = split_address(text).prefix_length
-    size = 1 if length is None else 1 << (ADDRESS_BITS[version_of(first)] - length)
-    start = first - (first % size)  # Clear the host bits.
-    return start, start + size
+    version, numbers = parse_prefix(text)
+    return number_of(version, numbers.start), number_of(version, numbers.stop)
 
 
 def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:

@@ -18,8 +18,8 @@ from ipaddress import (
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
-from vswitchctl.model.identifiers import split_address, split_end
-from vswitchctl.model.ip_numbers import ADDRESS_BITS, parse_ip_address
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.ip_numbers import parse_prefix
 from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
 from vswitchctl.topology.queries.dhcp import has_default_route
 from vswitchctl.topology.queries.routing import (
@@ -138,11 +138,8 @@ def _guest_routes(topology: Topology, vm: Vm) -> Iterator[EndpointRoute]:
 
 
 def _is_in_prefix(address: IPv4Address | IPv6Address, prefix: str) -> bool:
-    """Compare numbers, because `ipaddress` would take a third of the time that the model of a site needs."""
-    text, length = split_address(prefix)
-    version, number = parse_ip_address(text)
-    host_bits = 0 if length is None else ADDRESS_BITS[version] - length
-    return version == address.version and number >> host_bits == int(address) >> host_bits
+    version, numbers = parse_prefix(prefix)
+    return version == address.version and int(address) in numbers
 
 
 def _connected_routes(node: EndpointNode) -> Iterator[EndpointRoute]:
