@@ -43,7 +43,11 @@ def on_datapath(document, datapath):
 
 
 def random_fabric(seed, datapath):
-    """Return a connected graph of six bridges, of which three have a namespace."""
+    """Return a connected graph of six bridges, of which three have a namespace.
+
+    The delays must be long beside the control's round trip, which is up to 8 ms on the userspace datapath in
+    User Mode Linux. More than half of that time passes during the emulated delays, instead of adding to them.
+    """
     choose = random.Random(seed)
     graph = nx.connected_watts_strogatz_graph(6, choose.choice((2, 4)), 0.5, seed=seed)
     links = [
@@ -52,7 +56,7 @@ def random_fabric(seed, datapath):
             f"s{b}",
             cost=choose.randint(1, 3),
             rate=f"{choose.randint(2, 10)}mbit",
-            delay=f"{choose.randint(5, 15)}ms",
+            delay=f"{2 * choose.randint(5, 15)}ms",
         )
         for a, b in graph.edges
     ]
@@ -80,10 +84,12 @@ def test_delay_and_rate_are_as_predicted_on_random_graphs(stack, tmp_path, reque
         apply(stack, document, tmp_path)
         for (source, target, address), control in zip(pairs, controls, strict=True):
             predicted = stack.json("trace", source, target)["round_trip"]
-            delay = round_trip(source, address) - control
+            measured = round_trip(source, address)
+            delay = measured - control
             with connected(source, target, address) as ends:
                 rate = transfer_rate(*ends, size=3 * predicted["max_rate"] // 8)
             print(f"{datapath_type} {seed} {source} {target}: {delay:.4f} s, {rate:.0f} bit/s, {predicted}")
+            assert measured >= predicted["min_delay"]
             assert 0.9 * predicted["min_delay"] <= delay <= 1.1 * predicted["max_delay"]
             assert 0.9 * predicted["min_rate"] <= rate <= 1.1 * predicted["max_rate"]
         stack.cli("destroy", NAME, "--yes")
