@@ -36,10 +36,11 @@ class Target:
     """The NIC of a VM, or None for the interface of a namespace."""
     vlan: int = 0
     """The tag of a VM's VLAN interface, which shares the TAP device of its NIC."""
-    veths: tuple[str, ...] = ()
-    """The names that the veth device of a namespace can have on this host, one for each bridge."""
-    owner: Owner | None = None
-    """The link of the namespace. A device name such as 's1-eth3' can pass to another link at any time."""
+    veths: tuple[tuple[str, Owner], ...] = ()
+    """The names and owners that the veth device of a namespace can have on this host, one for each bridge.
+
+    The owner is needed because a name such as 's1-eth3' can pass to another link at any time.
+    """
 
     def restrict_filter(self, expression: str) -> str:
         """Return a filter that selects only this interface's packets on the device."""
@@ -49,9 +50,9 @@ class Target:
 
     def find_device_names(self, loop: LoopHandle) -> tuple[str, ...]:
         """Return the possible devices on this host. Raise UserError if the NIC has no TAP device."""
-        if self.owner is not None:
-            return tuple(name for name in self.veths if has_owner(name, self.owner))
-        if self.nic is None or loop.domains is None:
+        if self.nic is None:
+            return tuple(name for name, owner in self.veths if has_owner(name, owner))
+        if loop.domains is None:
             return ()
         observed = loop.domains.read()
         last_pass = loop.snapshot().last_pass
@@ -107,10 +108,12 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
             f"cannot capture '{name}', because the interface is not linked to a bridge",
             f"on host '{host}', run: ip netns exec {node_name} tcpdump -n -i {interface}",
         )
-    local_bridges = bridges & nodes_at(stored, local_host)
-    veths = (port_name(topology.name, links[0], bridge, end) for bridge in local_bridges)
-    owner = Owner(topology.name, Section.LINKS.id(link_name(links[0])))
-    return Target(name, host, destinations, veths=tuple(veths), owner=owner)
+    veths = []
+    for bridge in bridges & nodes_at(stored, local_host):
+        link = links[0].model_copy(update={"ends": (end, bridge)})  # A migration renames the link.
+        owner = Owner(topology.name, Section.LINKS.id(link_name(link)))
+        veths.append((port_name(topology.name, link, bridge, end), owner))
+    return Target(name, host, destinations, veths=tuple(veths))
 
 
 def _find_interface(intent: Intent, text: str) -> _FoundInterface:
