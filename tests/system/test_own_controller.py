@@ -133,10 +133,10 @@ def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path)
             assert ["OUTPUT:FLOOD"] in [
                 flow["actions"] for flow in http.get("http://localhost/stats/flow/2").json()["2"]
             ]
-        until(
-            lambda: "not connected" not in stack.call("status").stdout, "the bridges count as connected", 20
-        )
-        assert "Not checked: the controller" in stack.cli("status")
+        until(lambda: "not connected" not in stack.call("status").stdout, "the fault has ended", 20)
+        # Open vSwitch reports a connection up to five seconds late.
+        until(lambda: "Not checked: the controller" in stack.call("status").stdout, "it is connected", 20)
+        assert "not connected" not in stack.cli("status")
         stack.cli("plan", str(tmp_path / "sdn.yaml"))
         for command in ("macs", "acls", "conns", "meters"):
             stack.cli(command)
