@@ -30,6 +30,7 @@ def test_any_host_shows_what_is_not_in_sync_on_the_others(healed: Lab, tmp_path:
     document["nodes"]["wan"] = {"kind": "uplink", "interface": "eth9", "network": "red-lan"}
     document["links"] += [{"ends": ["br-4", "fabric"]}, {"ends": ["wan", "br-2"]}]
     file.write_text(yaml.safe_dump(document))
+    underlay_mac = lab.run("hv3", "cat", "/sys/class/net/eth1/address")
     lab.run("hv1", "vswitchctl", "apply", str(file), "--yes", "--no-wait")
     try:
         until(lambda: lab.in_sync("hv1") and lab.in_sync("hv3"), "they have their part")
@@ -62,3 +63,4 @@ def test_any_host_shows_what_is_not_in_sync_on_the_others(healed: Lab, tmp_path:
     finally:
         lab.ok("heal")
         lab.run("hv1", "vswitchctl", "apply", str(lab.file), "--yes")
+    assert lab.run("hv3", "cat", "/sys/class/net/eth1/address") == underlay_mac

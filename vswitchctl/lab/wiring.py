@@ -34,6 +34,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import FaultKind, LabFault
+from vswitchctl.model.document.derived_macs import derived_mac
 
 Wire = FaultKind
 """One of the two networks of a lab host: 'link' is the underlay, and 'mgmt' is the management network."""
@@ -229,7 +230,8 @@ def _connect(host: LabHost, underlay_netns_fd: int) -> None:
                 links.link("del", index=index)
             mtu = host.mtu if wire == "link" else MANAGEMENT_MTU
             peer = {"ifname": _port_name(wire, host), "net_ns_fd": underlay_netns_fd, "mtu": mtu}
-            links.link("add", ifname=device, kind="veth", mtu=mtu, peer=peer)
+            mac = derived_mac(host.name, f"lab::{device}")  # A real NIC keeps its address through a reboot.
+            links.link("add", ifname=device, kind="veth", mtu=mtu, address=mac, peer=peer)
 
 
 def _configure(host: LabHost, management_prefix: int) -> None:
