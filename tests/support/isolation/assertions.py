@@ -145,11 +145,11 @@ class RandomAssertions:
         return False
 
     def _socket(self, station: Station, address: Address, port: int, is_tcp: bool) -> socket.socket:
+        """Open a socket that follows its node's routes, as `always` assumes. It is bound to no device."""
         family = socket.AF_INET if address.version == 4 else socket.AF_INET6
         kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
         opened = self.experiment.world.namespace_of(station).call(lambda: socket.socket(family, kind))
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, station.device.encode())
         opened.settimeout(SILENCE)
         opened.bind((str(address), port))
         return opened
