@@ -110,6 +110,11 @@ def link_name(link: Link) -> str:
     return with_link_number("--".join(sorted(link.ends)), link.number)
 
 
+def moved_link(link: Link, end: str, bridge: str) -> Link:
+    """Return the link of an interface that has migrated to another bridge, which changes the link's name."""
+    return link.model_copy(update={"ends": (end, bridge)})
+
+
 def numbered_port_name(link: Link, bridge: str) -> str:
     """Return a port's name in Mininet, such as 's1-eth3', or '' if no number is stated or it is too long."""
     if bridge not in link.ofports:

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final, NamedTuple, cast
 
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
+from vswitchctl.model.document.links import moved_link
 from vswitchctl.model.document.nodes import external_bridges, has_controller, is_managed_bridge
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
@@ -128,7 +129,7 @@ def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Itera
                     former.add((end, former_bridge))
             bridge = None if host == places.get(node) else replacement_for(switch, host)
             if bridge is not None:
-                moved = link.model_copy(update={"ends": (end, bridge)})
+                moved = moved_link(link, end, bridge)
                 moved_links[number] = moved
                 declared[Section.LINKS.id(link_name(moved))] = Section.LINKS.id(link_name(link))
                 endpoint = topology.nodes[node]
@@ -287,7 +288,7 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
                 continue
             bridge = replacement_for(switch, host)
             if bridge is not None:
-                links.append(link.model_copy(update={"ends": (end, bridge)}))
+                links.append(moved_link(link, end, bridge))
                 nodes[name] = topology.nodes[name]
                 incoming_ends.add(end)
     if not incoming_ends:
