@@ -112,8 +112,10 @@ class Openings(Worker):
         return None
 
     def _compare(self, write: _Write) -> NewEvent | None:
-        # The database builds new objects for a stored topology, whose model would not be found in the cache.
-        before = reuse_unchanged_objects(write.before, self._last or write.before)
+        before = write.before
+        if self._last is not None:
+            # The database builds new objects for a stored topology, whose model would not be in the cache.
+            before = reuse_unchanged_objects(before, self._last)
         after = reuse_unchanged_objects(write.after, before)
         self._last = after
         summary = summarize_traffic(before, after, only_new_access=True)
