@@ -123,6 +123,11 @@ def test_a_limit_says_how_many_flows_it_omits(shared: Stack, site: Path) -> None
     assert shared.call("flows", "br-a", "--limit", str(total)).stderr == ""
 
 
+def test_an_empty_list_of_flows_says_so(shared: Stack, site: Path) -> None:
+    reply = shared.call("flows", "br-a", "--source", "diff")
+    assert (reply.stdout, reply.stderr) == ("", "no flows\n")
+
+
 def test_up_and_down_say_what_they_did(shared: Stack) -> None:
     servers = ("the intent database", "the private Open vSwitch", "the daemon")
     assert shared.cli("up").count("was already running.") == len(servers)

@@ -272,6 +272,9 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
 
     If the flows come from several hosts, each heading also names the host.
     """
+    if not views:
+        console(err=True).print("no flows")
+        return
     is_terminal = console().is_terminal
     several_hosts = len({view.host for view in views}) > 1
     sections = groupby(views, key=lambda view: (view.host, view.bridge, view.table))
