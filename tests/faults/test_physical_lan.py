@@ -196,8 +196,11 @@ def test_probes_and_the_frames_of_endpoints_stay_apart(lab):
 
 def test_a_dead_host_on_the_lan_is_one_problem(lab):
     until(lambda: read_status(lab)["healthy"], "all is well before the fault")
+    uplink_mac = lab.run("hv3", "cat", "/sys/class/net/eno1/address")
     lab.ok("fail", "host", "hv3")
     assert not pings("db-1", "10.2.0.3")(lab)
     (problem,) = read_status(lab)["problems"]
     assert (problem["kind"], problem["hosts"]) == ("host", ["hv3"])
     assert not any("VLAN" in reason for reason in problem["consequences"]), problem
+    lab.ok("heal")
+    assert lab.run("hv3", "cat", "/sys/class/net/eno1/address") == uplink_mac

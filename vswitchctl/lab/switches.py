@@ -18,7 +18,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import LabFault
-from vswitchctl.lab.wiring import ensure_bridge, open_network_namespace, run_in_namespace
+from vswitchctl.lab.wiring import ensure_bridge, nic_mac, open_network_namespace, run_in_namespace
 
 
 class _Uplink(NamedTuple):
@@ -27,6 +27,7 @@ class _Uplink(NamedTuple):
     port: str
     switch: str
     device: str
+    mac: str
 
 
 class Switches:
@@ -59,7 +60,7 @@ class Switches:
         """Create the veth pair of an uplink, after deleting any leftover port with its name."""
         run_in_namespace(self._machine, partial(_delete_port, uplink.port))
         with open_network_namespace(self._machine) as underlay_namespace:
-            create_pair = partial(_create_veth_pair, uplink.device, uplink.port, mtu, underlay_namespace)
+            create_pair = partial(_create_veth_pair, uplink, mtu, underlay_namespace)
             run_in_namespace(host_machine, create_pair)
 
     def _uplinks(self, host: LabHost) -> Iterator[_Uplink]:
@@ -68,7 +69,7 @@ class Switches:
             for name, device in switch:
                 if name == host.name:
                     port = f"uplink{host.number}-{uplink_number}"
-                    yield _Uplink(port, _switch_name(switch_number), device)
+                    yield _Uplink(port, _switch_name(switch_number), device, nic_mac(host, device))
                     uplink_number += 1
 
     def fail(self, host: LabHost) -> None:
@@ -116,16 +117,17 @@ def _delete_port(port: str) -> None:
             links.link("del", index=index)
 
 
-def _create_veth_pair(device: str, port: str, mtu: int, port_namespace: int) -> None:
+def _create_veth_pair(uplink: _Uplink, mtu: int, port_namespace: int) -> None:
     with IPRoute() as links:
         links.link(
             "add",
-            ifname=device,
+            ifname=uplink.device,
             kind="veth",
             mtu=mtu,
-            peer={"ifname": port, "net_ns_fd": port_namespace, "mtu": mtu},
+            address=uplink.mac,
+            peer={"ifname": uplink.port, "net_ns_fd": port_namespace, "mtu": mtu},
         )
-        links.link("set", index=_index(links, device), state="up")
+        links.link("set", index=_index(links, uplink.device), state="up")
 
 
 def _plug_port(port: str, switch: str) -> None:

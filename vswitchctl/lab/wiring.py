@@ -222,6 +222,11 @@ def _delete_leftover_ports(host: LabHost) -> None:
                         raise
 
 
+def nic_mac(host: LabHost, device: str) -> str:
+    """Return the MAC address of a lab host's NIC, which survives a reboot like that of a real one."""
+    return derived_mac(host.name, f"lab::{device}")
+
+
 def _connect(host: LabHost, underlay_netns_fd: int) -> None:
     with IPRoute() as links:
         for wire, device in _devices(host).items():
@@ -230,7 +235,7 @@ def _connect(host: LabHost, underlay_netns_fd: int) -> None:
                 links.link("del", index=index)
             mtu = host.mtu if wire == "link" else MANAGEMENT_MTU
             peer = {"ifname": _port_name(wire, host), "net_ns_fd": underlay_netns_fd, "mtu": mtu}
-            mac = derived_mac(host.name, f"lab::{device}")  # A real NIC keeps its address through a reboot.
+            mac = nic_mac(host, device)
             links.link("add", ifname=device, kind="veth", mtu=mtu, address=mac, peer=peer)
 
 
