@@ -298,6 +298,17 @@ def test_who_waited_for_a_session_has_had_its_event(watched: Watched) -> None:
     assert watched.events.empty()
 
 
+def test_a_session_that_the_driver_closes_is_not_lost(watched: Watched) -> None:
+    sessions = queue.Queue()
+    driver = OpenFlowDriver(watched.ovs.rundir, watched.events.put, on_session=lambda _, up: sessions.put(up))
+    try:
+        driver.connect(["br0"])
+        assert sessions.get(timeout=SECONDS) is True
+    finally:
+        driver.close()
+    assert sessions.empty()
+
+
 def test_many_bridges_without_a_session_cost_no_more_than_one(watched: Watched) -> None:
     names = [f"br{number}" for number in range(100)]
     watched.driver.connect(names)

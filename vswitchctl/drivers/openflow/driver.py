@@ -468,6 +468,7 @@ class OpenFlowDriver:
 
     def close(self) -> None:
         """Close all OpenFlow sessions and stop their threads."""
+        self._wanted = frozenset()  # These sessions are not reported as lost.
         self._sessions.close()
         if self._packets is not None:
             self._packets.close()
