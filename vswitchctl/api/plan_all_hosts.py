@@ -132,7 +132,9 @@ def _plan_of_unreachable_host(host: str, error: VswitchctlError, local_plan: Pla
 
 def _with_unknown_interruptions(plan: PlanView, host: str, local_plan: PlanView) -> PlanView:
     """Say in the plan of a host that its connections are unknown, if the change can cut any."""
-    if not local_plan.may_cut_connections:
+    edits = () if local_plan.declared is None else local_plan.declared.changes
+    is_added = any((edit.action, edit.kind, edit.name) == ("add", "host", host) for edit in edits)
+    if is_added or not local_plan.may_cut_connections:
         return plan
     unknown = InterruptionView(
         kind=InterruptionKind.UNKNOWN,

@@ -25,7 +25,7 @@ from vswitchctl.model.views.interruptions import (
     describe_cut,
     merge_interruptions,
 )
-from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.plan import DeclaredChange, DeclaredPlan, PlanView
 
 EMPTY = PlanView(topology="shop", generation=1, changes=())
 ROUTE = "from web1 to db1:5432"
@@ -66,6 +66,13 @@ def test_a_silent_host_is_named_if_the_change_can_cut(may_cut: bool) -> None:
     )
     named = [(entry.kind, entry.hosts) for entry in merged.interruptions]
     assert named == ([("unknown", ("hv2",))] if may_cut else [])
+
+
+def test_a_silent_host_that_the_change_adds_has_no_connections() -> None:
+    added = DeclaredChange(action="add", kind="host", name="hv4", entity="hosts/hv4")
+    here = EMPTY.model_copy(update={"may_cut_connections": True, "declared": DeclaredPlan(changes=(added,))})
+    plans = [_plan_from_reply(host, Unreachable("no answer"), here) for host in ("hv2", "hv4")]
+    assert [entry.hosts for entry in here.beside(*plans).interruptions] == [("hv2",)]
 
 
 def test_an_addition_puts_no_connection_at_risk() -> None:
