@@ -38,3 +38,17 @@ def test_a_namespace_that_becomes_movable_again_stays_where_it_is(healed: Lab, t
             assert "red-2" in healed.run("hv2", "ip", "netns")
     finally:
         healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")
+
+
+def test_a_namespace_has_moved_when_the_command_returns(healed: Lab, tmp_path: Path) -> None:
+    file = tmp_path / "movable.yaml"
+    file.write_text(healed.file.read_text().replace(RED, f"{RED}movable: true, "))
+    healed.run("hv1", "vswitchctl", "apply", str(file), "--yes")
+    try:
+        for source, target in [("hv2", "hv1"), ("hv1", "hv2")] * 3:
+            said = healed.run(source, "vswitchctl", "migrate", "red-2", "--to", target)
+            healed.run("hv1", "ip", "netns", "exec", "red-1", "ping", "-c1", "-W1", "10.30.1.12")
+            assert "red-2" not in healed.run(source, "ip", "netns")
+            assert said.splitlines()[-1] == f"red-2 is now on host {target}"
+    finally:
+        healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")

@@ -47,7 +47,7 @@ def with_record(
     aborted.
     """
     # Only the migrations of VMs that belong to a topology are recorded.
-    records = _NewRecords(store, to, names) if _is_in_topology_of(store, to, names) else None
+    records = NewRecords(store, to, names) if _is_in_topology_of(store, to, names) else None
     with closing(steps):
         try:
             for step in steps:
@@ -63,8 +63,8 @@ def with_record(
             raise
 
 
-class _NewRecords:
-    """Finds the records of a VM's migrations that appear after this object was created."""
+class NewRecords:
+    """Finds the records of a guest's migrations that appear after this object was created."""
 
     def __init__(self, store: Database, destination: str, vm_names: Collection[str]) -> None:
         self._store = store
@@ -75,11 +75,16 @@ class _NewRecords:
     def read(self) -> Iterator[MigrationView]:
         return filter(self._is_new, self._store.migrations(self._destination))
 
-    def add_to(self, step: MigrationProgress) -> MigrationProgress:
-        """Wait for the complete record, and return the progress message with that record and its downtime."""
+    def wait(self) -> MigrationView | None:
+        """Wait for the complete record. Return None if the destination has not recorded the end in time."""
         record = self._store.wait_migration(self._destination, self._is_complete, RECORD_TIMEOUT)
         if record is None:  # Accept a record that lacks the steps of the source host.
             record = next((candidate for candidate in self.read() if not candidate.open), None)
+        return record
+
+    def add_to(self, step: MigrationProgress) -> MigrationProgress:
+        """Wait for the complete record, and return the progress message with that record and its downtime."""
+        record = self.wait()
         downtime_ms = step.downtime_ms
         if record is not None and record.paused_ms is not None:
             downtime_ms = record.paused_ms

@@ -33,7 +33,7 @@ from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.vms.migration.destination_check import DestinationCheck, Guest
 from vswitchctl.vms.migration.evacuate import FORCE_REMEDY, Evacuation
 from vswitchctl.vms.migration.evacuation_targets import assign_destinations
-from vswitchctl.vms.migration.result import with_record, with_warnings
+from vswitchctl.vms.migration.result import NewRecords, with_record, with_warnings
 
 REMOTE_LIBVIRT_REMEDY = (
     "on the destination host, run 'systemctl stop libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket "
@@ -192,8 +192,12 @@ class MigrationStarter:
         """
         began = time.monotonic()
         yield MigrationProgress(phase="starting")
+        records = NewRecords(self._store, to, {node})
         self._hand_over(topology.name, node, to)
-        yield MigrationProgress(phase="done", seconds=time.monotonic() - began)
+        notes = []
+        if records.wait() is None:
+            notes.append(f"host '{to}' has not yet created the namespace; check it with: vswitchctl status")
+        yield MigrationProgress(phase="done", seconds=time.monotonic() - began, notes=tuple(notes))
 
     def abort(self, domain: str) -> None:
         """Abort the migration of a domain, regardless of which tool started the migration.
