@@ -163,6 +163,7 @@ class Loop:
         self._blocked_ports = BlockedPorts(openflow)
         self._rerouting = Rerouting(openflow)
         self._last_intent: Intent = {}
+        self._edited_while_stopped = frozenset[str]()
         self._step = PassStep()
         self._pass = Pass()
         self._hanging: Pass | None = None
@@ -429,6 +430,7 @@ class Loop:
             foreign_flows=self.replica.count_foreign(),
             intent=full_intent,
             views=select_views(full_intent, devices.desired, self._pass),
+            edited_while_stopped=self._edited_while_stopped,
         )
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)
@@ -496,7 +498,7 @@ class Loop:
     def _record_intent(self, intent: Intent) -> None:
         """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
         self._reset_counts_of_edited_rules(intent)
-        self._reset_counts_of_unseen_topologies(intent)
+        self._compare_unseen_topologies(intent)
         self._last_intent = intent
 
     def _reset_counts_of_edited_rules(self, intent: Intent) -> None:
@@ -509,7 +511,8 @@ class Loop:
                 cookie for cookie, rule in old_rules.items() if new_rules.get(cookie) != rule
             )
 
-    def _reset_counts_of_unseen_topologies(self, intent: Intent) -> None:
+    def _compare_unseen_topologies(self, intent: Intent) -> None:
+        """Compare each topology that is new to this daemon with the host's last report."""
         unseen = intent.keys() - self._last_intent.keys()
         applied = self.store.applied() if unseen else {}
         applied_generations = {name: generation for name, (generation, _status, _reason) in applied.items()}
@@ -518,6 +521,8 @@ class Loop:
         for name in unseen:
             if applied_generations.get(name) != intent[name].generation:
                 self.openflow.forget_counts(_rules_by_cookie(intent[name]))
+                if name in applied_generations:
+                    self._edited_while_stopped |= {name}
 
     def _publish(self, done: Pass) -> None:
         with self._wake:

@@ -150,6 +150,8 @@ class Pass:
     """The topologies from which the pass started."""
     views: Intent = field(default_factory=dict, repr=False)
     """The `StoredView` of each of these topologies."""
+    edited_while_stopped: frozenset[str] = frozenset()
+    """The topologies of which an earlier daemon last reported another generation than this one first saw."""
 
 
 class Watcher:

@@ -3,6 +3,9 @@
 Otherwise, neighbours would cache the old MAC address for 45 s (Linux) or for hours (routers). Each daemon
 announces on its own ports, after installing its flows.
 
+A daemon that was stopped during a change cannot tell what has moved, and announces all addresses. It does so
+only to its own endpoints, because a host that has just started could mislead a physical switch.
+
 NAT addresses are also announced when they are added, when an uplink comes up, and at startup. Only the
 announcements of the translating host reach the LAN.
 """
@@ -12,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
+from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import send_to_ports
@@ -60,7 +64,10 @@ class _CachedTopology:
     items: Items
 
 
-TopologyAddress = tuple[str, Address]
+class TopologyAddress(NamedTuple):
+    topology: str
+    address: Address
+    only_to_endpoints: bool = False
 
 
 class MovedAddresses(AnnouncementSource[TopologyAddress]):
@@ -70,6 +77,7 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     reads = (
         "last_pass.intent",
         "last_pass.views",
+        "last_pass.edited_while_stopped",
         "last_pass.outcomes",
         "last_pass.desired.ovs.ports",
         "last_pass.ovs.ofports",
@@ -85,11 +93,16 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         applied = _generations(last_pass)
         for name, stored in last_pass.intent.items():
             if applied.get(name) == stored.generation:
+                has_missed_change = name not in self._known and name in last_pass.edited_while_stopped
                 outer = self._new_outer(last_pass.views[name], last_pass)
                 addresses = dict.fromkeys((*self._moved(name, stored), *outer))
-                if addresses:
+                subjects = [TopologyAddress(name, address) for address in addresses]
+                if has_missed_change:
+                    others = (address for address in self._known[name].holders if address not in addresses)
+                    subjects += [TopologyAddress(name, address, only_to_endpoints=True) for address in others]
+                if subjects:
                     yield Announcement(
-                        subjects=[(name, address) for address in addresses],
+                        subjects=subjects,
                         intervals=(ANNOUNCE_INTERVAL,),
                         is_wanted=partial(self._exists, name),
                     )
@@ -99,18 +112,20 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyAddress]:
         @cache
-        def audience_in(topology: str) -> AnnouncementPorts:
+        def audience_in(topology: str, only_to_endpoints: bool) -> AnnouncementPorts:
             stored = self._known[topology].stored
+            if only_to_endpoints:
+                return endpoint_audience(stored, last_pass)
             return AnnouncementPorts(stored, {**_ports(stored, last_pass), **_host_ports(stored, last_pass)})
 
         def build_frames(subject: TopologyAddress) -> Iterator[Frames]:
-            topology, address = subject
+            topology, address, only_to_endpoints = subject
             holder = self._known[topology].holders[address]
             tag = self._known[topology].stored.tags.get(address.network)
             if tag is None or (holder.outer and address not in self._outer.get(topology, ())):
                 return
             frame = address_announcement(holder.mac.to_bytes(6, "big"), address.packed, router=holder.router)
-            for bridge, ports in audience_in(topology).of(address.network, holder):
+            for bridge, ports in audience_in(topology, only_to_endpoints).of(address.network, holder):
                 yield Frames(bridge, send_to_ports(ports, tag, frame), copies=len(ports))
 
         return build_frames
@@ -157,6 +172,16 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         current = placements(topology, ports)
         self._outer[topology.name] = current
         return [address for address, placement in current.items() if former.get(address) != placement]
+
+
+def endpoint_audience(stored: Stored, last_pass: Pass) -> AnnouncementPorts:
+    """Select the local ports except the uplinks."""
+    topology = stored.topology
+    ports = {}
+    for (bridge, end), number in _ports(stored, last_pass).items():
+        if not isinstance(topology.nodes.get(end), Uplink):
+            ports[bridge, end] = number
+    return AnnouncementPorts(stored, ports)
 
 
 def _generations(last: Pass) -> dict[str, int]:

@@ -15,17 +15,15 @@ from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import send_to_ports
+from vswitchctl.features.routing.announcements import endpoint_audience
 from vswitchctl.features.routing.moved_addresses import AnnouncementPorts, Holder
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import SharedGateway
-from vswitchctl.model.topology import Uplink
 from vswitchctl.reconcile.announcer import (
     ANNOUNCE_INTERVAL,
     Announcement,
     AnnouncementSource,
     FrameBuilder,
     Frames,
-    link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
 
@@ -57,7 +55,7 @@ class LocalGateways(AnnouncementSource[SharedGateway]):
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[SharedGateway]:
         @cache
         def audience_in(topology: str) -> AnnouncementPorts:
-            return _audience(last_pass.intent[topology], last_pass)
+            return endpoint_audience(last_pass.intent[topology], last_pass)
 
         def build_frames(gateway: SharedGateway) -> Iterator[Frames]:
             stored = last_pass.intent.get(gateway.topology)
@@ -75,13 +73,3 @@ class LocalGateways(AnnouncementSource[SharedGateway]):
 
     def _is_current(self, gateway: SharedGateway) -> bool:
         return gateway in self._announced
-
-
-def _audience(stored: Stored, last_pass: Pass) -> AnnouncementPorts:
-    """Select the local ports except the uplinks, on which only the active gateway host may announce."""
-    topology = stored.topology
-    ports = {}
-    for bridge, end, number in link_ports(topology.name, topology.links, last_pass):
-        if not isinstance(topology.nodes.get(end), Uplink):
-            ports[bridge, end] = number
-    return AnnouncementPorts(stored, ports)

@@ -134,6 +134,30 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
     assert announced(migrated, 2) == {}
 
 
+@pytest.mark.parametrize("was_edited", [True, False])
+def test_a_daemon_that_has_missed_a_change_corrects_only_its_endpoints(monkeypatch, was_edited) -> None:
+    monkeypatch.setattr(announce, "_ports", lambda *_: PORTS)
+    monkeypatch.setattr(announce, "send_to_ports", lambda ports, *_: ports)
+    intent = {"t": Stored(topology({"a": "10.0.0.5/24"}), 2, {"lan": 1, "alien": 2})}
+    first_pass = Pass(
+        outcomes={"t": Outcome(2, True, {}, {})},
+        intent=intent,
+        views=intent,
+        edited_while_stopped=frozenset(["t"] if was_edited else []),
+    )
+    source = announce.MovedAddresses()
+    subjects = [subject for found in source.find_new(first_pass) for subject in found.subjects]
+    build_frames = source.frame_builder(first_pass)
+    sent = {
+        frames.bridge: frames.packets
+        for subject in subjects
+        if subject.address == FIVE
+        for frames in build_frames(subject)
+    }
+    assert sent == ({"br-a": [2], "br-b": [1, 3]} if was_edited else {})
+    assert not list(source.find_new(first_pass))
+
+
 @pytest.mark.parametrize(("new_mac", "is_moved"), [(1, False), (2, True)])
 def test_an_address_is_followed_through_a_rename_of_its_network(new_mac: int, is_moved: bool) -> None:
     before = {Address("old", 4, 5): Holder(1, "br", "a:eth0", router=False)}
