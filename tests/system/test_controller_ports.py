@@ -177,7 +177,7 @@ def test_a_stated_number_names_the_port(stack: Stack, tmp_path: Path) -> None:
     apply("k1 y1", "y2 y1", "k2 y2")
     assert "recreates the links of bridge 'y1' to k1:eth0" in apply("k1 y1 1", "y2 y1 2", "k2 y2")
     assert_works(k1=1, y2=2)
-    target = Target("y/k1:eth0", "", (), veths=("y1-eth1",), owner=Owner("y", "links/k1:eth0--y1"))
+    target = Target("y/k1:eth0", "", (), veths=(("y1-eth1", Owner("y", "links/k1:eth0--y1")),))
     assert target.find_device_names(None) == ("y1-eth1",)
     apply("k1 y1 2", "y2 y1 1", "k2 y2")
     assert_works(k1=2, y2=1)

@@ -108,7 +108,8 @@ def test_it_lists_applies_reads_flows_meets_a_problem_and_deletes(package: Path,
         "web-acl",
         [],
     )
-    assert call("get_operation", operation.id) == operation
+    assert operation.impact == "/api/v1/topologies/web-acl/history/1/impact"
+    assert call("get_operation", operation.id).to_dict() == {**operation.to_dict(), "impact": ""}
     assert [(view.name, view.status) for view in call("list_topologies")] == [
         ("web-acl", models.Status.IN_SYNC)
     ]
