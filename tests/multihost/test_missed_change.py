@@ -7,7 +7,8 @@ ADDRESS = "10.30.1.13"
 
 def test_an_address_that_has_passed_on_meanwhile_is_announced(healed, tmp_path):
     def ping_from_hv2():
-        healed.run("hv2", "ip", "netns", "exec", "red-2", "ping", "-c1", "-W1", ADDRESS)
+        """Retry, because a new userspace tunnel drops packets until it has resolved its next hop."""
+        healed.run("hv2", "ip", "netns", "exec", "red-2", "ping", "-c1", "-w10", ADDRESS)
 
     def cached_entry():
         return healed.run("hv2", "ip", "-n", "red-2", "neighbour", "show", ADDRESS)

@@ -45,6 +45,8 @@ def test_a_namespace_has_moved_when_the_command_returns(healed: Lab, tmp_path: P
     file.write_text(healed.file.read_text().replace(RED, f"{RED}movable: true, "))
     healed.run("hv1", "vswitchctl", "apply", str(file), "--yes")
     try:
+        # A new userspace tunnel drops packets until it has resolved its next hop.
+        healed.run("hv1", "ip", "netns", "exec", "red-1", "ping", "-c1", "-w10", "10.30.1.12")
         for source, target in [("hv2", "hv1"), ("hv1", "hv2")] * 3:
             said = healed.run(source, "vswitchctl", "migrate", "red-2", "--to", target)
             healed.run("hv1", "ip", "netns", "exec", "red-1", "ping", "-c1", "-W1", "10.30.1.12")
