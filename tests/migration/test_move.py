@@ -14,7 +14,15 @@ def steps(migration: MigrationView) -> set[Step]:
     return {one.step for one in migration.steps}
 
 
+@pytest.fixture
+def lasting_ping(hosts: GuestLab):
+    """Keep one connection open. That of a single ping expires after 30 s, which a slow migration exceeds."""
+    with hosts.pinging("db"):
+        yield
+
+
 @pytest.mark.both_datapaths
+@pytest.mark.usefixtures("lasting_ping")
 def test_it_goes_and_comes_back_and_every_host_tells_of_it(hosts: GuestLab) -> None:
     until(lambda: hosts.pinged("db"), "the guest answers")
     hosts.migrate("db", "hv1", "hv2")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import re
+import subprocess
 from pathlib import Path
 
 from tests.support.lab.labs import Lab
@@ -119,6 +120,12 @@ class GuestLab(Lab):
     def pinged(self, name: str, patience: int = 1) -> bool:
         """Whether a guest answers its peer within these seconds."""
         return self.at_peer("ping", "-c1", f"-W{patience}", self._guests[name].net.partition("/")[0])
+
+    def pinging(self, name: str) -> subprocess.Popen[str]:
+        """Ping a guest from its peer, until the `with` block of the result closes the standard input."""
+        address = self._guests[name].net.partition("/")[0]
+        script = f"ping -q {address} & read line; kill $!"
+        return self.process("hv3", "ip", "netns", "exec", "peer", "sh", "-c", script)
 
     def leader(self) -> str:
         """The host of the database cluster's leader, once all members name one and one has that role."""
