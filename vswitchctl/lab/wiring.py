@@ -223,7 +223,7 @@ def _delete_leftover_ports(host: LabHost) -> None:
 
 
 def nic_mac(host: LabHost, device: str) -> str:
-    """Return the MAC address of a lab host's NIC, which survives a reboot like that of a real one."""
+    """Return the MAC address of a lab host's NIC. The address stays the same after a reboot."""
     return derived_mac(host.name, f"lab::{device}")
 
 
