@@ -175,7 +175,10 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
 
 def endpoint_audience(stored: Stored, last_pass: Pass) -> AnnouncementPorts:
-    """Select the local ports except the uplinks."""
+    """Select the local ports except the uplinks, of which several may lead to one LAN.
+
+    A Linux bridge stays, because it gets an announcement only by the path of the holder's own broadcasts.
+    """
     topology = stored.topology
     ports = {}
     for (bridge, end), number in _ports(stored, last_pass).items():

@@ -8,7 +8,6 @@ second thread copies the conntrack entries (see `vms/migration/incoming_connecti
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 
@@ -78,7 +77,7 @@ class MigrationCoordinator(Watcher):
     def send(self, topology: str, node: str, to: str) -> None:
         """Record in the database that a network namespace moves from this host to the host `to`.
 
-        Then wait until this host has removed it. Raise Unreachable if the database does not reply.
+        Raise Unreachable if the database does not reply.
         """
         key = topology, node
         with self._handover_done:
@@ -87,19 +86,6 @@ class MigrationCoordinator(Watcher):
             if not self._handover_done.wait_for(lambda: key not in self._pending_handovers, HANDOVER_TIMEOUT):
                 del self._pending_handovers[key]
                 raise Unreachable("the intent database does not reply", "try again")
-        self._wait_for_next_pass()
-
-    def _wait_for_next_pass(self) -> None:
-        """Wait until a pass has seen the handover. `status` reports a loop that takes too long."""
-        earlier_pass = self.loop.begun()
-        self.loop.mark()
-        deadline = time.monotonic() + HANDOVER_TIMEOUT
-        seen = self.loop.snapshot()
-        while seen.last_pass.number <= earlier_pass and not self.loop.stopping:
-            seconds_left = deadline - time.monotonic()
-            if seconds_left <= 0:
-                return
-            seen = self.loop.wait(seen, seconds_left)
 
     def aborted(self, migration: str) -> None:
         """Record that an operator has aborted a migration from this host. This method does not block."""
@@ -196,7 +182,7 @@ class MigrationCoordinator(Watcher):
         ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
         links_with_ports = {spec.owner for key, spec in last_pass.desired.ovs.ports.items() if key in ports}
         return migrating_namespaces(
-            self.host, sent, moves, coming, self.store.documents(), self.store.read(), links_with_ports
+            self.host, sent, moves, coming, self.store.documents(), last_pass.intent, links_with_ports
         )
 
     def _count_flows(self, guest: Guest) -> int:

@@ -24,7 +24,7 @@ def migrating_namespaces(
     moves: Collection[Move],
     coming: Set[tuple[str, str]],
     documents: Mapping[str, Topology],
-    intent: Intent,
+    applied: Intent,
     made: Collection[Owner],
 ) -> Iterator[Guest]:
     """Yield the state of each namespace that has migrated or is about to migrate.
@@ -33,8 +33,8 @@ def migrating_namespaces(
     - `coming` contains the namespaces that are migrating to this host. It is needed because `moves` omits a
       namespace that has returned to its original host.
     - `documents` contains the topologies as their files declare them.
-    - `intent` contains the topologies with each migrated node on its current host.
-    - `made` contains the links whose ports exist on this host.
+    - `applied` contains the topologies of the last pass, in which a departing namespace may still be here.
+    - `made` contains the links whose ports exist on this host after that pass.
     """
     declared_switches = cache(lambda name: find_declared_switches(documents[name]))
     moved = {(move.topology, move.node) for move in moves}
@@ -58,9 +58,7 @@ def migrating_namespaces(
             if destination is not None and destination != host:
                 state = GuestState.LEAVING
                 arrivals = (Arrival(destination, name, node, ported=True, running=True),)
-        current = intent[name].topology
-        links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
-        ported = all(Owner(name, Section.LINKS.id(link_name(link))) in made for link in links)
+        ported = name in applied and _has_all_ports(applied[name].topology, node, made)
         yield Guest(
             topology=name,
             node=node,
@@ -73,3 +71,10 @@ def migrating_namespaces(
             tenant=namespace.tenant,
             hosts=topology.hosts,
         )
+
+
+def _has_all_ports(topology: Topology, node: str, made: Collection[Owner]) -> bool:
+    if node not in topology.nodes:
+        return False
+    links = (link for end, _, link in links_of(topology, node) if topology.interface(end) is not None)
+    return all(Owner(topology.name, Section.LINKS.id(link_name(link))) in made for link in links)
