@@ -130,7 +130,7 @@ def test_a_flapping_part_loses_nothing_more_and_returns_with_link_up(lab, kind, 
 
 
 def test_a_flapping_uplink_is_used_as_the_last_path(lab):
-    for _ in range(3):
+    for _ in range(5):  # After only three failures, the wait could end before the test does.
         flap(lab, "uplink")
     until(lambda: flapping_problem(lab), "the uplink waits")
     set_uplink(lab, 2, "down")
