@@ -52,6 +52,7 @@ from site_topology import NAME, PROBE_NETWORK, WEB_PORTS, Endpoint
 from usage import cpu_seconds, resident_kb
 
 from vswitchctl.api_client.client import Client
+from vswitchctl.changes import openings
 from vswitchctl.lab.lab import API_SOCKET, LABS, Lab
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.document.acl import Rule
@@ -63,8 +64,8 @@ VSWITCHCTL = str(Path(sys.executable).with_name("vswitchctl"))
 COMMAND_TIMEOUT = 900
 MAX_OVN_HOSTS = 8
 
-SETTLE_INTERVAL = 1.0
-"""The seconds to wait after a task, so that its CPU time includes the daemons' background workers."""
+SETTLE_INTERVAL = openings.PAUSE + 0.5
+"""The seconds to wait after a task, so that its background work counts for it, and not for the next round."""
 
 MEMORY_DIRECTORY = "/dev/shm"
 """The files of a lab are in memory, so OVN's databases must not wait for a disk either."""
