@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import struct
 import sys
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -211,14 +212,15 @@ def test_our_addresses_among_others() -> None:
     assert [found.text for found in parse.marked_addresses(bodies)] == ["10.1.0.1/24"]
 
 
-def test_addresses_of_a_kernel_that_does_not_keep_who_set_them() -> None:
-    """Linux before 5.18: then loopback's own is not marked either."""
+@pytest.mark.parametrize(("release", "ours"), [("5.10.0-33-amd64", ["10.1.0.1/24"]), ("6.1.0-28-amd64", [])])
+def test_untagged_addresses_count_as_ours_only_on_a_kernel_without_tags(monkeypatch, release, ours) -> None:
+    monkeypatch.setattr("os.uname", lambda: SimpleNamespace(release=release))
     bodies = [
         address("127.0.0.1", None, scope=254),
         address("10.1.0.1", None),
         address("fe80::1", None, scope=253),
     ]
-    assert [found.text for found in parse.marked_addresses(bodies)] == ["10.1.0.1/24"]
+    assert [found.text for found in parse.marked_addresses(bodies)] == ours
 
 
 def test_an_error_in_the_kernel_s_own_words() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import socket
 import struct
 import sys
@@ -247,15 +248,20 @@ def _format_address(packed: bytes) -> str:
 def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
     """Parse a netlink address dump, and yield the IP addresses that vswitchctl added.
 
-    vswitchctl tags its addresses with the attribute IFA_PROTO, which requires Linux 5.18. A kernel that
-    supports IFA_PROTO reports it at least on the loopback device. If no address has the attribute, assume an
-    older kernel and yield all global addresses.
+    vswitchctl tags its addresses with the attribute IFA_PROTO, which requires Linux 5.18 or a backport. The
+    kernel tags only its IPv6 addresses, so a namespace without IPv6 may have no tag at all. With an older
+    kernel and without any tag, yield all global addresses.
     """
     addresses = [parse_address(body) for body in bodies]
-    if any(address.protocol is not None for address in addresses):
+    if _kernel_version() >= (5, 18) or any(address.protocol is not None for address in addresses):
         yield from (address for address in addresses if address.protocol == ROUTE_PROTOCOL)
     else:
         yield from (address for address in addresses if address.scope == RT_SCOPE_UNIVERSE)
+
+
+def _kernel_version() -> tuple[int, ...]:
+    numbers = re.findall(r"\d+", os.uname().release)
+    return tuple(map(int, numbers[:2]))
 
 
 def parse_link_header(body: bytes) -> tuple[int, int]:
