@@ -109,9 +109,18 @@ def test_a_port_is_down_while_it_is_held_or_its_controller_says_so(stack: Stack,
             f"link {name} is held down" in status() for name in ("w1--w2", "n1:eth0--w1", "n3:eth0--w3")
         )
 
+        # Ryu's stplib sets a failing port up again, and would restart its tree whenever it saw a link.
         stack.ofctl("mod-port", "w1", "1", "up")
-        until(lambda: len(lines("port ")) > messages, "the port comes up")
-        await_status(DOWN, "1 1")
+        stack.ofctl("mod-port", "w1", "2", "up")
+        until(lambda: len(lines("port ")) >= messages + 4, "both ports come up and go down")
+        await_status(DOWN, "1 1", "1 2")
+        assert {line.split()[-1] for line in lines("port ")[messages:]} == {"1"}, "the links stay down"
+
+        def is_fight_reported() -> bool:
+            stack.ofctl("mod-port", "w1", "1", "up")
+            return "a port is up although its link is held down" in status()
+
+        until(is_fight_reported, "the status says that the hold does not last")
 
         for ends in (("w1", "w2"), ("w1", "n1"), ("n3", "w3")):
             stack.cli("link", "up", *ends)

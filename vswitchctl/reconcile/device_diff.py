@@ -18,6 +18,7 @@ from vswitchctl.model.state.resources import (
     OvsState,
     Owner,
     PortKey,
+    VethEnd,
 )
 from vswitchctl.reconcile.diff import Delta, diff
 from vswitchctl.runtime.differences import only_keys, replaced_keys
@@ -317,7 +318,7 @@ def difference(observed: Any, wanted: Any) -> str:
     """Describe the differences between two device specifications, as in 'mtu 1500 -> 1400'."""
     if type(observed) is not type(wanted):
         if isinstance(observed, tuple):  # A broken veth pair is observed as a tuple of its ends.
-            return "damaged: one end of the veth pair is missing or down"
+            return _describe_broken_pair(observed)
         return "damaged: unreadable"
     parts = []
     for attribute in fields(wanted):
@@ -336,6 +337,12 @@ def difference(observed: Any, wanted: Any) -> str:
         else:
             parts.append(f"{attribute.name} {_format_value(before)} -> {_format_value(after)}")
     return ", ".join(parts)
+
+
+def _describe_broken_pair(ends: tuple[VethEnd, ...]) -> str:
+    if len(ends) == 2 and any(end.state == "held" for end in ends):
+        return "a port is up although its link is held down"
+    return "damaged: one end of the veth pair is missing or down"
 
 
 def _format_value(value: Any) -> str:

@@ -21,7 +21,7 @@ from vswitchctl.model.identifiers import split_link_number
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.health import LINK, Health, HealthView
 from vswitchctl.model.views.inventory import PartView
 from vswitchctl.model.views.status import ProblemView, Severity, StatusView
 
@@ -58,7 +58,9 @@ def site_status(
     """
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.is_about_open_vswitch}
-    faulty_entities = {_HostEntity(fault.host, fault.topology, fault.entity) for fault in faults}
+    # That a link is held down or loses its packets does not say why the host cannot configure it.
+    explaining = [fault for fault in faults if not fault.cause.startswith(LINK)]
+    faulty_entities = {_HostEntity(fault.host, fault.topology, fault.entity) for fault in explaining}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
     # A finding with a cause describes a faulty part, which is among the faults already.
     distinct_findings = [finding for finding in findings if not finding.cause]

@@ -44,6 +44,8 @@ VETH_INFO_PEER = 1
 IFLA_BR_AGEING_TIME = 4
 IFLA_BR_STP_STATE = 5
 IFLA_BR_MCAST_SNOOPING = 23
+IF_OPER_DORMANT = 5
+IF_OPER_UP = 6
 IFLA_INET6_ADDR_GEN_MODE = 8
 IN6_ADDR_GEN_MODE_NONE = 1
 IFLA_INET_CONF = 1
@@ -259,6 +261,19 @@ def set_link(
         body += _u32(IFLA["IFLA_MASTER"], master)
     if group is not None:
         body += _u32(IFLA["IFLA_GROUP"], group)
+    return request(rtnl.RTM_NEWLINK, 0, body)
+
+
+def set_dormant(name: str, dormant: bool) -> bytes:
+    """Return the request that makes a device report no link even while it is up, or that ends this mode.
+
+    Ending the mode does not change the operational state, so the request sets that too. See operstates.rst in
+    the documentation of Linux.
+    """
+    state = IF_OPER_DORMANT if dormant else IF_OPER_UP
+    body = _EMPTY_LINK_HEADER + _text(IFLA["IFLA_IFNAME"], name)
+    body += attribute(IFLA["IFLA_OPERSTATE"], bytes([state]))
+    body += attribute(IFLA["IFLA_LINKMODE"], bytes([dormant]))
     return request(rtnl.RTM_NEWLINK, 0, body)
 
 

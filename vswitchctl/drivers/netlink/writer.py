@@ -352,6 +352,9 @@ class Writer(Work):
         if end.namespace == ROOT and not end.addresses:
             batch.add(change, message.disable_link_local(end.name), NO_IPV6_ERRNOS)
         self._shaper.shape(change, index, before, end, batch)
+        if end.state == "held" or (before is not None and before.state == "held"):
+            # A controller can set its port up again, and must not see a link until that is repaired.
+            batch.add(change, message.set_dormant(end.name, end.state == "held"))
         attributes = message.set_link(
             end.name,
             alias=change.desired.owner.alias,

@@ -82,7 +82,7 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
     health = Health.DOWN
     if link in device_links(stored.topology):
         health = Health.DEGRADED
-        effect = "Its ports are down"
+        effect = "The daemon sets its ports down"
     elif link not in stored.failed:
         effect = "Traffic cannot avoid it until the intent database has recorded the failure"
     else:
