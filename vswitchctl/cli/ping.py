@@ -138,9 +138,8 @@ def _endpoints_by_tenant(
             left_out.append(interface.name)
     if left_out:
         kind = "IP" if version is None else f"IPv{version}"
-        note_line(
-            f"these interfaces are left out, because they have no {kind} address: {', '.join(left_out)}"
-        )
+        reason = f"the topology gives them no {kind} address"
+        note_line(f"these interfaces are left out, because {reason}: {', '.join(left_out)}")
     return tenants
 
 
@@ -163,7 +162,8 @@ def _pairs_of(topology: str, tenants: dict[str, list[InterfaceView]]) -> list[Pi
     if not pairs:
         raise UserError(
             f"no tenant of topology '{topology}' has two nodes with addresses to ping",
-            "to list the addresses, run: vswitchctl show interfaces",
+            "to list the addresses, run: vswitchctl show interfaces. To ping an address that the topology "
+            "lacks, run: ip netns exec NODE ping ADDRESS",
         )
     return pairs
 
