@@ -55,3 +55,18 @@ def test_unconnected_switches_in_one_subnet_stay_apart(stack: Stack, tmp_path: P
     results = stack.json("ping", "--all", code=1)["results"]
     reached = {(result["source"][:2], result["to"][:2]) for result in results if result["status"] == "ok"}
     assert reached == {("h1", "h2"), ("h2", "h1"), ("h3", "h4"), ("h4", "h3")}
+
+
+def test_the_script_of_an_import_adds_static_arp_entries(stack: Stack, tmp_path: Path) -> None:
+    apply_script(stack, tmp_path, ISLANDS, "--managed", "--arp", "--commands", str(tmp_path / "lab.sh"))
+    run("sh", "-e", str(tmp_path / "lab.sh"))
+    assert run("ip", "-n", "h1", "neighbour").count("PERMANENT") == 3
+    run("ip", "netns", "exec", "h1", "ping", "-c1", "-w30", "10.0.0.2")
+
+
+def test_a_host_without_ipv6_keeps_the_address_that_a_program_gives_it(stack: Stack, tmp_path: Path) -> None:
+    apply_script(stack, tmp_path, ISLANDS.replace("addHost(host)", "addHost(host, ip=None)"), "--managed")
+    run("ip", "netns", "exec", "h1", "sysctl", "-w", "net.ipv6.conf.all.disable_ipv6=1")
+    run("ip", "-n", "h1", "address", "add", "192.168.1.14/24", "dev", "h1-eth0")
+    stack.apply(tmp_path / "lab.yaml")
+    assert "192.168.1.14/24" in run("ip", "-n", "h1", "address")

@@ -232,6 +232,19 @@ def import_mininet(
     link: Annotated[str, _mn_option("--link", "the links, such as tc,bw=10. Default: tc")] = "",
     ipbase: Annotated[str, _mn_option("--ipbase", "the subnet of the hosts. Default: 10.0.0.0/8")] = "",
     mac: Annotated[bool, _mn_option("--mac", "number the MAC addresses of the hosts from 1")] = False,
+    arp: Annotated[
+        bool, _mn_option("--arp", "give the hosts static ARP entries. It needs --commands")
+    ] = False,
+    custom: Annotated[str, _mn_option("--custom", "the file with the Topo, in place of SCRIPT")] = "",
+    commands: Annotated[
+        Path | None,
+        typer.Option(
+            "--commands",
+            metavar="FILE",
+            readable=False,
+            help="Save the commands and static ARP entries of the hosts as a shell script.",
+        ),
+    ] = None,
     json: JsonOption = False,
 ) -> None:
     """Create a topology file from a Mininet script.
@@ -248,20 +261,31 @@ def import_mininet(
     from vswitchctl.topology.formats.mininet_import.recording import Request
     from vswitchctl.topology.formats.naming import as_name
 
+    if custom and script is not None:
+        raise UserError("the command takes one file", "give either SCRIPT or --custom")
+    if custom:
+        script = Path(custom)
+    if arp and commands is None:
+        raise UserError("a topology file cannot hold static ARP entries", "add --commands FILE")
+    if commands is not None and output is not None and commands.resolve() == output.resolve():
+        raise UserError(f"--commands and --output both name {output}", "give two different files")
     if script is not None:
         if not script.is_file():
             raise UserError(f"{script} is not a file", "give the path of a script, or a shape with --topo")
         _refuse_overwriting(script, output, "script")
+        _refuse_overwriting(script, commands, "script", "--commands")
     elif not topo:
         raise UserError("there is nothing to import", "give a script, or a shape such as '--topo tree,2,3'")
     if managed and controller is not None:
         raise UserError("a managed bridge has no controller", "give either --managed or --controller")
     app_socket = default_address()
     control = Control(managed, _chosen_controller(controller, app_socket), app_socket)
-    request = Request(str(script or ""), arguments or [], topo, switch, link, ipbase, mac)
+    request = Request(str(script or ""), arguments or [], topo, switch, link, ipbase, mac, arp)
     name = name or as_name(script.stem if script else topo.partition(",")[0]) or "mininet"
-    imported = convert(record(request), name, request.script or topo, control)
+    imported = convert(record(request), name, request.script or topo, control, str(commands or ""))
     _write_imported(imported, output, json)
+    if commands is not None:
+        replace_file(commands, imported.shell_script.encode())
     _name_controllers(imported.document.require(), app_socket)
 
 
@@ -287,11 +311,11 @@ def _name_controllers(topology: Topology, app_socket: str) -> None:
         note_line(f"the bridges need a controller at {address}, such as: vswitchctl app run{listen} APP")
 
 
-def _refuse_overwriting(file: Path, output: Path | None, noun: str) -> None:
+def _refuse_overwriting(file: Path, output: Path | None, noun: str, option: str = "--output") -> None:
     if output is not None and output.exists() and file.exists() and output.samefile(file):
         raise UserError(
             f"the output file {output} would overwrite the {noun} that is being imported",
-            "give another file with --output",
+            f"give another file with {option}",
         )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import subprocess
 import sys
@@ -156,7 +157,7 @@ def test_a_script_changes_nothing_and_all_that_is_left_out_is_listed() -> None:
         net.addLink("gw", "s1", bw=10)
         net.addNAT()
         net.start()
-        net.staticArp()
+        net["h1"].setARP("10.0.0.2", "00:00:00:00:00:02")
         net["h1"].cmd("touch by-host")
         net["h2"].popen("touch by-popen").wait()
         net.configLinkStatus("h1", "s1", "down")
@@ -188,6 +189,44 @@ def test_a_script_changes_nothing_and_all_that_is_left_out_is_listed() -> None:
         f"everything after lab.py:{FIRST_LINE + 21}, where the script failed with ConnectionRefusedError",
     ):
         assert f"not carried over: {thing}" in notes
+
+
+def test_the_commands_of_hosts_become_a_shell_script() -> None:
+    lab = script("""
+        net = Mininet(SingleSwitchTopo(2), controller=RemoteController)
+        net["h1"].cmd("echo 'it' >/tmp/early")
+        net["s1"].cmd("sysctl -w net.ipv6.conf.all.disable_ipv6=1")
+        net.start()
+        net["h2"].cmd("ip route add default via 10.0.0.1")
+        net["h2"].popen("iperf -s")
+        net["h1"].setARP("10.0.0.2", net["h2"].MAC())
+    """)
+    assert "add --commands FILE" in imported(lab).notes
+    result = imported(lab, "--commands", "lab.sh")
+    lines = [shlex.split(line) for line in Path("lab.sh").read_text().splitlines() if line[0] != "#"]
+    assert [[word for word in words if word not in ("bash", "-c")][3:] for words in lines] == [
+        ["h1", "echo 'it' >/tmp/early"],
+        ["s1", "is_connected=true"],
+        ["h2", "iperf -s", "&"],
+        ["h1", f"arp -s 10.0.0.2 {result.interface('h2-eth0')['mac']}"],
+    ]
+    assert "disable_ipv6=1' (s1)" in result.notes
+    assert "iperf" not in result.notes
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (("--arp",), "add --commands FILE"),
+        (("--custom", "pair.py"), "either SCRIPT or --custom"),
+        (("--commands", "pair.py"), "would overwrite the script"),
+        (("--commands", "out", "--output", "./out"), "two different files"),
+    ],
+)
+def test_options_that_would_lose_something_are_refused(options, message) -> None:
+    Path("pair.py").write_text(PAIR)
+    assert message in refusal("pair.py", *options)
+    assert Path("pair.py").read_text() == PAIR
 
 
 def test_a_topo_takes_the_options_of_mn() -> None:
@@ -376,8 +415,9 @@ def test_commands_that_address_a_host_are_carried_over(
     command: str, addresses: list[str], routes: dict[str, str]
 ) -> None:
     recording = recorded(f"h1 {command}")
-    host = interpret_commands(recording)["h1"]
-    assert (host.addresses["h1-eth0"], host.routes, recording.omitted) == (addresses, routes, {})
+    hosts, remaining = interpret_commands(recording)
+    assert (hosts["h1"].addresses["h1-eth0"], hosts["h1"].routes) == (addresses, routes)
+    assert (remaining, recording.omitted) == ([], {})
 
 
 @pytest.mark.parametrize(
@@ -392,9 +432,9 @@ def test_commands_that_address_a_host_are_carried_over(
 )
 def test_another_command_is_listed_and_changes_nothing(command: str) -> None:
     recording = recorded(f"h1 {command}")
-    host = interpret_commands(recording)["h1"]
-    assert (host.addresses["h1-eth0"], host.routes) == (["10.0.0.1/8"], {})
-    assert recording.omitted == {f"the command '{command}'": ["h1"]}
+    hosts, remaining = interpret_commands(recording)
+    assert (hosts["h1"].addresses["h1-eth0"], hosts["h1"].routes) == (["10.0.0.1/8"], {})
+    assert remaining == [Command("h1", command)]
 
 
 def test_ovs_vsctl_can_set_the_controller_and_the_versions() -> None:

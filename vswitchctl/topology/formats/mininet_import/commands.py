@@ -10,9 +10,9 @@ import shlex
 from collections import defaultdict
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, ip_interface, ip_network
-from typing import Final
+from typing import Final, NamedTuple
 
-from vswitchctl.topology.formats.mininet_import.recording import Port, Recording
+from vswitchctl.topology.formats.mininet_import.recording import Command, Port, Recording
 
 _DEFAULT: Final = "0.0.0.0/0"
 
@@ -120,8 +120,15 @@ def _with_classful_prefix(address: str) -> str:
     return f"{address}/16" if first_byte < 192 else f"{address}/24"
 
 
-def interpret_commands(recording: Recording) -> dict[str, Settings]:
-    """Return the settings of each host, and list the other commands as omitted."""
+class Interpretation(NamedTuple):
+    """The settings of each host, and the commands of hosts that the settings do not cover."""
+
+    hosts: dict[str, Settings]
+    remaining: list[Command]
+
+
+def interpret_commands(recording: Recording) -> Interpretation:
+    """Interpret the commands. One that is neither understood nor a host's is listed as omitted."""
     hosts = {name: Settings() for name in recording.hosts}
     for link in recording.links:
         for port in link:
@@ -129,16 +136,20 @@ def interpret_commands(recording: Recording) -> dict[str, Settings]:
                 hosts[port.node].ports[port.name] = port
                 hosts[port.node].addresses[port.name] = []
     down: defaultdict[str, set[str]] = defaultdict(set)
+    remaining = []
     for command in recording.commands:
         try:
             for words in _split(command.text):
                 _run(recording, hosts.get(command.node), down[command.node], words)
         except ValueError:
-            recording.omit(f"the command '{command.text.strip()}'", command.node)
+            if command.node in hosts:
+                remaining.append(command)
+            else:
+                recording.omit_command(command)
     for devices in down.values():
         for device in sorted(devices):
             recording.omit("the state 'down'", device)
-    return hosts
+    return Interpretation(hosts, remaining)
 
 
 def _run(recording: Recording, host: Settings | None, down: set[str], words: list[str]) -> None:

@@ -19,6 +19,7 @@ from vswitchctl.topology.formats.mininet_import.pruning import load_without_refu
 from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Switch
 from vswitchctl.topology.formats.mininet_import.remote_controllers import complete_address
 from vswitchctl.topology.formats.mininet_import.shaping import emulation
+from vswitchctl.topology.formats.mininet_import.shell_script import write_script
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.similar_names import list_some
@@ -40,14 +41,30 @@ class Control:
     """The controller of the bridges for which the script gives no address."""
 
 
-def convert(recording: Recording, name: str, file: str, control: Control) -> Imported:
+@dataclass(frozen=True)
+class ImportedLab(Imported):
+    shell_script: str
+    """The commands of the hosts that the topology cannot express."""
+
+
+def convert(
+    recording: Recording, name: str, file: str, control: Control, commands_file: str = ""
+) -> ImportedLab:
+    """Convert a recording. If the caller saves the shell script as `commands_file`, the notes say so."""
     if not recording.hosts and not recording.switches:
         raise UserError(f"the network of {file} has no hosts and no switches", "check its parameters")
     converter = _Converter(recording, control)
     document = load_without_refused_values({"name": name, **converter.sections()}, file, recording)
+    if not commands_file:
+        for command in converter.remaining_commands:
+            recording.omit_command(command)
     notes = [_note(text, owners) for text, owners in converter.changes.items()]
     notes += [_note(f"not carried over: {thing}", owners) for thing, owners in recording.omitted.items()]
-    return Imported(document, tuple(notes))
+    if converter.remaining_commands and commands_file:
+        notes.append(f"after 'apply' and before you start an app, run this as root: sh {commands_file} &")
+    elif converter.remaining_commands:
+        notes.append("to get the commands and ARP entries of the hosts as a script, add --commands FILE")
+    return ImportedLab(document, tuple(notes), converter.shell_script())
 
 
 def _note(text: str, owners: list[str]) -> str:
@@ -58,7 +75,7 @@ class _Converter:
     def __init__(self, recording: Recording, control: Control) -> None:
         self._recording = recording
         self._control = control
-        self._hosts = interpret_commands(recording)
+        self._hosts, self.remaining_commands = interpret_commands(recording)
         self._free_names = DeviceNames()
         self._names: dict[str, str] = {}
         self._nodes: dict[str, dict[str, Any]] = {}
@@ -77,6 +94,11 @@ class _Converter:
         for a, b in self._recording.links:
             self._add_link(a, b)
         return {"networks": self._networks(), "nodes": self._nodes, "links": self._links}
+
+    def shell_script(self) -> str:
+        """Call `sections` first, which names the nodes."""
+        controlled = [name for name, node in self._nodes.items() if "controller" in node]
+        return write_script(self.remaining_commands, self._names, controlled)
 
     def _change(self, text: str, owner: str) -> None:
         self.changes.setdefault(text, []).append(owner)

@@ -30,6 +30,7 @@ def start_topo(request: Request, names: Mapping[str, Any]) -> None:
         controller=partial(node.RemoteController, ip=""),
         ipBase=request.ipbase or "10.0.0.0/8",
         autoSetMacs=request.mac,
+        autoStaticArp=request.arp,
     )
     net.start()
 

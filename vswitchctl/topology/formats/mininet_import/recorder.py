@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from vswitchctl.topology.formats.mininet_import.installed import mininet
 from vswitchctl.topology.formats.mininet_import.processes import NO_PID, FinishedProcess, command_text
-from vswitchctl.topology.formats.mininet_import.recording import Command, Recording
+from vswitchctl.topology.formats.mininet_import.recording import STATIC_ARP, Command, Recording
 
 MAX_COMMANDS: Final = 200_000
 
@@ -43,10 +43,10 @@ class Recorder:
         self.shaping: dict[Any, dict[str, str]] = {}
         self.random_macs: set[str] = set()
 
-    def command(self, node: str, text: str) -> None:
+    def command(self, node: str, text: str, *, is_in_background: bool = False) -> None:
         if len(self.recording.commands) >= MAX_COMMANDS:
             raise OverflowError(f"the import records at most {MAX_COMMANDS:,} commands")
-        self.recording.commands.append(Command(node, text))
+        self.recording.commands.append(Command(node, text, self.started, is_in_background))
 
     def install(self) -> None:
         # These come first, because Mininet's other modules import them by name.
@@ -87,13 +87,20 @@ class Recorder:
             self.command(node.name, " ".join(map(str, listed)))
 
         def popen(node: Any, *words: object, **options: object) -> FinishedProcess:
-            self.command(node.name, command_text(words[0] if len(words) == 1 else words))
+            text = command_text(words[0] if len(words) == 1 else words)
+            self.command(node.name, text, is_in_background=True)
             return FinishedProcess(words, **options)
+
+        def set_arp(node: Any, ip: str, mac: str) -> str:
+            self.random_macs.discard(mac)  # The entry is right only if the topology declares that address.
+            self.command(node.name, f"{STATIC_ARP}{ip} {mac}")
+            return ""
 
         base = mininet("node").Node
         base.startShell = start_shell
         base.sendCmd = send
         base.popen = popen
+        base.setARP = set_arp
         base.terminate = lambda node: self.nodes.pop(node.name, None)
         base.checkSetup = base.write = base.monitor = _returning("")
 
@@ -101,7 +108,6 @@ class Recorder:
         base = mininet("node").Node
         limited = mininet("node").CPULimitedHost
         nat = mininet("nodelib").NAT  # Its own methods would edit /etc/network/interfaces.
-        base.setARP = self._omitting("static ARP entries", "")
         limited.setCPUFrac = limited.setCPUs = self._omitting("the CPU limit")
         limited.__init__ = nat.__init__ = base.__init__
         limited.config = nat.config = base.config
@@ -181,7 +187,6 @@ class Recorder:
         network.randMac = staticmethod(random_mac)
         network.start = start_network
         network.stop = stop
-        network.staticArp = self._omitting("static ARP entries")
         network.startTerms = self._omitting("terminal windows")
         network.ping = self._omitting("the ping test", 0.0)
         network.pingFull = self._omitting("the ping test", [])

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal
+
+STATIC_ARP: Final = "arp -s "
+"""Mininet adds a static ARP entry with this command."""
 
 
 @dataclass
@@ -17,6 +20,7 @@ class Request:
     link: str = ""
     ipbase: str = ""
     mac: bool = False
+    arp: bool = False
 
 
 @dataclass
@@ -44,6 +48,8 @@ class Command:
     node: str
     """The name of a node, or an empty string for the computer itself."""
     text: str
+    is_after_start: bool = False
+    is_in_background: bool = False
 
 
 @dataclass
@@ -61,3 +67,8 @@ class Recording:
         owners = self.omitted.setdefault(thing, [])
         if owner:
             owners.append(owner)
+
+    def omit_command(self, command: Command) -> None:
+        text = command.text.strip()
+        thing = "static ARP entries" if text.startswith(STATIC_ARP) else f"the command '{text}'"
+        self.omit(thing, command.node)
