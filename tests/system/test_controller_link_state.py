@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
@@ -109,7 +111,6 @@ def test_a_port_is_down_while_it_is_held_or_its_controller_says_so(stack: Stack,
             f"link {name} is held down" in status() for name in ("w1--w2", "n1:eth0--w1", "n3:eth0--w3")
         )
 
-        # Ryu's stplib sets a failing port up again, and would restart its tree whenever it saw a link.
         stack.ofctl("mod-port", "w1", "1", "up")
         stack.ofctl("mod-port", "w1", "2", "up")
         until(lambda: len(lines("port ")) >= messages + 4, "both ports come up and go down")
@@ -137,3 +138,61 @@ def test_a_port_is_down_while_it_is_held_or_its_controller_says_so(stack: Stack,
         stack.ofctl("mod-port", "w2", "3", "up")
         apply(TOPOLOGY)
         until_pinged("n2", "10.0.0.3", "the new link is up")
+
+
+SPANNING_TREE = """
+from ryu.base.app_manager import RyuApp
+from ryu.controller.handler import MAIN_DISPATCHER, set_ev_cls
+from ryu.lib import stplib
+from ryu.ofproto import ofproto_v1_3 as ofp
+from ryu.ofproto import ofproto_v1_3_parser as parser
+
+class Hub(RyuApp):
+    OFP_VERSIONS = [ofp.OFP_VERSION]
+    _CONTEXTS = {"stplib": stplib.Stp}
+
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        # A link must fail by its port status, because the BPDUs last longer than the test.
+        times = {"fwd_delay": 1, "hello_time": 1, "max_age": 250}
+        settings = {dpid: {"bridge": {"priority": dpid << 12, **times}} for dpid in (1, 2, 3)}
+        kwargs["stplib"].set_config(settings)
+
+    @set_ev_cls(stplib.EventPortStateChange, MAIN_DISPATCHER)
+    def changed(self, event):
+        output = parser.OFPActionOutput(ofp.OFPP_CONTROLLER, ofp.OFPCML_NO_BUFFER)
+        send = parser.OFPInstructionActions(ofp.OFPIT_APPLY_ACTIONS, [output])
+        event.dp.send_msg(parser.OFPFlowMod(event.dp, priority=0, instructions=[send]))
+
+    @set_ev_cls(stplib.EventPacketIn, MAIN_DISPATCHER)
+    def received(self, event):
+        message = event.msg
+        flood = [parser.OFPActionOutput(ofp.OFPP_FLOOD)]
+        port = message.match["in_port"]
+        out = parser.OFPPacketOut(message.datapath, ofp.OFP_NO_BUFFER, port, flood, message.data)
+        message.datapath.send_msg(out)
+"""
+
+TRIANGLE = """
+name: w
+networks: {lan: {subnets: 10.0.0.0/24}}
+nodes:
+  w1: {kind: bridge, network: lan, controller: "tcp:127.0.0.1:16654", dpid: 1}
+  w2: {kind: bridge, network: lan, controller: "tcp:127.0.0.1:16654", dpid: 2}
+  w3: {kind: bridge, network: lan, controller: "tcp:127.0.0.1:16654", dpid: 3}
+  n1: {kind: namespace, bridge: w1, interfaces: {eth0: {network: lan, ip: 10.0.0.1/24}}}
+  n3: {kind: namespace, bridge: w3, interfaces: {eth0: {network: lan, ip: 10.0.0.3/24}}}
+links: [{ends: [w1, w2]}, {ends: [w2, w3]}, {ends: [w1, w3]}]
+"""
+
+
+@pytest.mark.full
+def test_the_spanning_tree_of_ryu_avoids_a_held_link(stack: Stack, tmp_path: Path) -> None:
+    (tmp_path / "w.yaml").write_text(TRIANGLE)
+    with controller(tmp_path, {"hub.py": SPANNING_TREE}, "--listen", "tcp:127.0.0.1:16654") as app:
+        stack.apply(tmp_path / "w.yaml")
+        until_pinged("n1", "10.0.0.3", "the tree forwards")
+        stack.cli("link", "down", "w1", "w3")  # This link leads from w3 to the root.
+        until_pinged("n1", "10.0.0.3", "the tree has unblocked the other path")
+        app.terminate()
+        assert app.wait(30) == 0

@@ -14,6 +14,7 @@ from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
 from vswitchctl.app_runner.settings import Settings, read_tcp_address, start_logging
+from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
 
@@ -42,6 +43,7 @@ def _run(manager: AppManager, options: Options) -> NoReturn:
     start_logging()
     names = Loader(options).import_apps(manager)
     settings.finish()
+    correct_stplib()
     load_apps(manager, names)
     options = options._replace(listen=_choose_address(options.listen))
     web_socket = web_server.listen()
