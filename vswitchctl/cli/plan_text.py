@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from vswitchctl.cli.traffic_summary import group_by_destination, summary_text
+from vswitchctl.cli.traffic_summary import group_by_destination, name_destination, summary_text
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ def _section_texts(section: _TrafficSection, *, verbose: bool) -> list[str]:
     # The note on omitted lines takes a line itself, so it must replace at least two.
     if verbose or omitted < 2 or _is_opening(section.changes[0]):
         return texts
-    destinations = {group[0].networks[1] for group in groups[FEW_LINES:]}
+    destinations = {name_destination(group[0]) for group in groups[FEW_LINES:]}
     return [*texts[:FEW_LINES], f"traffic to {counted(len(destinations), 'more destination')}"]
 
 

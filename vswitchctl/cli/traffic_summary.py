@@ -17,8 +17,7 @@ def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficC
     """Group the changes. Losses that concern only some addresses have groups of their own, at the end."""
     groups: defaultdict[tuple[str, bool], list[TrafficChange]] = defaultdict(list)
     for change in changes:
-        _, destination_network = change.networks
-        groups[destination_network, bool(_limits(change))].append(change)
+        groups[name_destination(change), bool(_limits(change))].append(change)
     return sorted(groups.values(), key=lambda group: bool(_limits(group[0])))
 
 
@@ -33,18 +32,30 @@ def _limits(change: TrafficChange) -> list[str]:
 def summary_text(changes: Sequence[TrafficChange]) -> str:
     """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'.
 
-    Everything that opens to the outside is listed, however long the line gets.
+    If only some sources have all traffic, the others are named apart, because they may be other tenants.
     """
+    unrestricted = {_name_source(change) for change in changes if _is_all_traffic(_name_traffic(change))}
+    parts = (
+        [change for change in changes if _name_source(change) in unrestricted],
+        [change for change in changes if _name_source(change) not in unrestricted],
+    )
+    return "; and ".join(_upper_bound(part) for part in parts if part)
+
+
+def _upper_bound(changes: Sequence[TrafficChange]) -> str:
+    """Everything that opens to the outside is listed, however long the text gets."""
     kinds = [_name_traffic(change) for change in changes]
     if any(map(_is_all_traffic, kinds)):
         kinds = ["all traffic"]
-    sources = []
-    for change in changes:
-        network, _ = change.networks
-        sources.append(change.source if network == "outside" else f"network {network}")
+    sources = _join(map(_name_source, changes), ", ")
     is_opening = changes[0].gained and changes[0].networks[0] == "outside"
     traffic = "; ".join(dict.fromkeys(kinds)) if is_opening else _join(kinds, "; ")
-    return f"up to {traffic}: {_join(sources, ', ')} → {_name_destination(changes)}{_name_limit(changes)}"
+    return f"up to {traffic}: {sources} → {name_destination(changes[0])}{_name_limit(changes)}"
+
+
+def _name_source(change: TrafficChange) -> str:
+    network, _ = change.networks
+    return change.source if network == "outside" else f"network {network}"
 
 
 def _name_limit(changes: Sequence[TrafficChange]) -> str:
@@ -67,10 +78,10 @@ def _is_all_traffic(kind: str) -> bool:
     return kind.startswith("all traffic") and "except" not in kind and " by " not in kind
 
 
-def _name_destination(changes: Sequence[TrafficChange]) -> str:
-    _, network = changes[0].networks
-    if network in ("outside", changes[0].to):  # A DNS name stands in place of a network too.
-        return _join((change.to for change in changes), ", ")
+def name_destination(change: TrafficChange) -> str:
+    _, network = change.networks
+    if network in ("outside", change.to):  # A DNS name stands in place of a network too.
+        return change.to
     return f"network {network}"
 
 

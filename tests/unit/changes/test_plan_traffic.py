@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from textwrap import dedent
+
 import pytest
 
 from tests.support.paths import TOPOLOGIES
@@ -344,8 +346,35 @@ def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
         first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
     )
     assert "gained up to all traffic: the LAN of network db, the LAN of network web → network db" in rest
-    assert len(rest) == 6
+    assert len(rest) == 8
     assert last.startswith("This is a summary of 27 lines; --impact gives details")
+
+
+def test_a_summary_does_not_suggest_that_another_tenant_gains_all_traffic() -> None:
+    text = """
+    name: two
+    tenants: {red: {}, blue: {}}
+    networks:
+      web: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+      lab: {tenant: blue, subnets: 10.2.0.0/24, gateway: 10.2.0.1}
+      wan: {tenant: red, subnets: 198.51.100.0/24, gateway: 198.51.100.2}
+    routers:
+      r: {tenant: red, networks: [web], outside: wan, nat: 198.51.100.10, forwards: [{port: 7, to: "w1:7"}],
+          routes: &default [{to: default, via: 198.51.100.1}]}
+      b: {tenant: blue, networks: [lab], outside: wan, nat: 198.51.100.20, routes: *default}
+    nodes:
+      br: {kind: bridge}
+      up: {kind: uplink, bridge: br, network: wan, interface: eno1}
+      w1: {kind: namespace, tenant: red, bridge: br, interfaces: {e: {network: web, ip: 10.1.0.11/24}}}
+      w2: {kind: namespace, tenant: red, bridge: br, interfaces: {e: {network: web, ip: 10.1.0.12/24}}}
+      l1: {kind: namespace, tenant: blue, bridge: br, interfaces: {e: {network: lab, ip: 10.2.0.11/24}}}
+      l2: {kind: namespace, tenant: blue, bridge: br, interfaces: {e: {network: lab, ip: 10.2.0.12/24}}}
+    """
+    (line,) = (line for line in plain_lines(None, dedent(text)) if line.endswith("→ network web"))
+    assert line == (
+        "gained up to all traffic: network web → network web; "
+        "and up to tcp 7: network lab → network web"
+    )
 
 
 def test_a_summary_of_losses_keeps_the_addresses_that_limit_them() -> None:
