@@ -54,3 +54,17 @@ def test_a_namespace_has_moved_when_the_command_returns(healed: Lab, tmp_path: P
             assert said.splitlines()[-1] == f"red-2 is now on host {target}"
     finally:
         healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")
+
+
+def test_a_migration_names_the_processes_that_stay_behind(healed: Lab, tmp_path: Path) -> None:
+    file = tmp_path / "movable.yaml"
+    file.write_text(healed.file.read_text().replace(RED, f"{RED}movable: true, "))
+    healed.run("hv1", "vswitchctl", "apply", str(file), "--yes")
+    try:
+        with healed.process("hv2", "ip", "netns", "exec", "red-2", "cat") as process:
+            until(lambda: healed.run("hv2", "ip", "netns", "pids", "red-2"), "the process runs")
+            said = healed.output("hv2", "vswitchctl", "migrate", "red-2", "--to", "hv1")
+            process.communicate("")
+        assert "stay behind and lose their network: cat (PID" in said
+    finally:
+        healed.run("hv1", "vswitchctl", "apply", str(healed.file), "--yes")
