@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import signal
 import socket
 import ssl
@@ -97,6 +98,11 @@ class _BoundSocket(NamedTuple):
     load_tls: TlsContextLoader | None
 
 
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Reject the error that uvicorn logs if only an idle TLS connection outlasts the shutdown."""
+    return not record.getMessage().startswith("Cancel 0 running task")
+
+
 class _Uvicorn(uvicorn.Server):
     """A uvicorn server that supports a different protocol and TLS settings on each listening socket.
 
@@ -145,6 +151,7 @@ class _Uvicorn(uvicorn.Server):
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         for acceptor in self._acceptors:
             await acceptor.close()
+        logging.getLogger("uvicorn.error").addFilter(_is_worth_logging)
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager
