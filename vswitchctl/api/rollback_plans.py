@@ -16,7 +16,7 @@ from vswitchctl.api.plan_all_hosts import plan_on_hosts
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Unconfirmed
-from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.model.views.interruptions import CONFIRM_ADVICE, InterruptionKind, InterruptionView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.runtime.time_scale import scaled
 
@@ -38,7 +38,7 @@ def find_rollback_interruptions(
     plan = thread.submit(copy_context().run, _plan_rollback, host, peers, change, all_hosts)
     thread.shutdown(wait=False)
     try:
-        return plan.result(PLAN_TIMEOUT).interruptions
+        return tuple(map(_without_advice, plan.result(PLAN_TIMEOUT).interruptions))
     except TimeoutError:
         reason = "its plan was not ready in time"
     except VswitchctlError as error:
@@ -46,6 +46,10 @@ def find_rollback_interruptions(
     return (
         InterruptionView(kind=InterruptionKind.UNKNOWN, message=f"may cut any traffic, because {reason}"),
     )
+
+
+def _without_advice(interruption: InterruptionView) -> InterruptionView:
+    return interruption.model_copy(update={"message": interruption.message.removesuffix(CONFIRM_ADVICE)})
 
 
 def _plan_rollback(host: Host, peers: Peers, change: Unconfirmed, all_hosts: bool) -> PlanView:

@@ -162,7 +162,9 @@ def _closing_lines(view: StatusView, verbose: bool = False) -> Iterator[str]:
     elif count:
         yield "There is 1 problem." if count == 1 else f"There are {count} problems."
     elif any(rollback.interruptions for rollback in view.rollbacks):
-        yield "There is no problem now, but a pending rollback will interrupt traffic."
+        kinds = {one.kind for rollback in view.rollbacks for one in rollback.interruptions}
+        verb = "may" if kinds == {"unknown"} else "will"
+        yield f"There is no problem now, but a pending rollback {verb} interrupt traffic."
     elif view.maintenance:
         yield "There is no problem apart from the maintenance."
     else:

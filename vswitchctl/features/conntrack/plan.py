@@ -23,6 +23,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import (
+    CONFIRM_ADVICE,
     CutConnection,
     InterruptionKind,
     InterruptionView,
@@ -175,8 +176,7 @@ def _untried_parts(paths: ChangedPaths) -> Iterator[InterruptionView]:
             kind=InterruptionKind.UNKNOWN,
             entity=Section.NETWORKS.id(networks[0]) if is_single else "",
             message=f"may cut the traffic of {'network' if is_single else 'networks'} {names} across "
-            f"{list_some(sorted(parts))} if the physical network does not carry it, so apply this change "
-            "with --confirm",
+            f"{list_some(sorted(parts))} if the physical network does not carry it{CONFIRM_ADVICE}",
         )
 
 

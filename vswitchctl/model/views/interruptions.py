@@ -23,6 +23,9 @@ class InterruptionKind(StrEnum):
     UNKNOWN = "unknown"
 
 
+CONFIRM_ADVICE = ", so apply this change with --confirm"
+"""This ends the message about a risk that depends on the physical network."""
+
 _LATER_KINDS: dict[str, int] = {
     InterruptionKind.UNKNOWN: 1,
     InterruptionKind.GATEWAY_MOVES: 2,
