@@ -11,6 +11,7 @@ stop copying. Its entries then become leftovers, which it deletes after a short 
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -51,7 +52,7 @@ from vswitchctl.reconcile.workers import PassWorker
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.runtime.worker import RETRY_SECONDS
+from vswitchctl.runtime.worker import RETRY_SECONDS, TOLERATED_SECONDS
 from vswitchctl.topology.queries.number_holders import holder_of
 
 LOG = logging.getLogger(__name__)
@@ -81,7 +82,8 @@ class _Copy(NamedTuple):
     `reading` identifies the snapshot, so that the source can send only the changes since then. It is empty
     before the first copy and after a failure. `rules` are the NAT rules that selected the connections.
     `leftovers` has the local entries that the source lacks, each with the time at which to delete it. The
-    times come from `time.monotonic`.
+    times come from `time.monotonic`. After a failure, `warn_at` is when to log it, and infinite once
+    that is done.
     """
 
     source: str
@@ -92,6 +94,7 @@ class _Copy(NamedTuple):
     copied_at: float = 0.0
     rules: Translations | None = None
     leftovers: Mapping[Connection, float] = MappingProxyType({})
+    warn_at: float | None = None
 
 
 class LocalRouter(NamedTuple):
@@ -322,17 +325,19 @@ class NatStandby(PassWorker):
         try:
             copy = self._transfer(table, local, last_copy, is_active)
         except VswitchctlError as error:
-            is_first_failure = bool(last_copy.reading) or zone not in self._copies
-            if is_first_failure:
+            # A failure is normal while the source's daemon restarts, or has not yet applied a change.
+            warn_at = last_copy.warn_at or time.monotonic() + TOLERATED_SECONDS
+            if time.monotonic() >= warn_at:
+                warn_at = math.inf
                 LOG.warning(
                     "cannot copy the NAT connections from host %s: %s",
                     source,
                     error,
                     extra=about(local.holder.owner),
                 )
-            self._copies[zone] = _Copy(source)
+            self._copies[zone] = _Copy(source, warn_at=warn_at)
             return False
-        self._copies[zone] = copy._replace(copied_at=time.monotonic(), rules=local.rules)
+        self._copies[zone] = copy._replace(copied_at=time.monotonic(), rules=local.rules, warn_at=None)
         return True
 
     def _transfer(self, table: Conntrack, local: LocalRouter, last_copy: _Copy, is_active: bool) -> _Copy:
