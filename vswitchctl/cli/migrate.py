@@ -199,8 +199,8 @@ def migrate(
     state on the source host.
 
     You can also migrate a network namespace that has 'movable: true' in the topology file. The namespace's
-    interfaces, ACLs, rate limits and connections move to the destination host. The processes in the namespace
-    do not move.
+    interfaces, ACLs, rate limits and conntrack entries move to the destination host. Its processes stay
+    behind, and lose their network and their connections.
     """
     from vswitchctl.model.views.vms import MigrationRequest
 
