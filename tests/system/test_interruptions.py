@@ -302,6 +302,25 @@ def test_a_connection_that_the_other_end_has_blocked_or_left_is_not_listed(stack
     assert listed(plan, "connections", held) | listed(plan, "unknown", held) == alive
 
 
+def test_a_hairpin_connection_counts_once_and_not_after_it_was_cut(stack, tmp_path):
+    def lines_about_web1(text: str) -> list[str]:
+        file.write_text(text)
+        plan = json.loads(stack.call("plan", str(file), "--json").stdout)
+        return [one["message"] for one in plan.get("interruptions", ()) if "from web1 to" in one["message"]]
+
+    file = tmp_path / "site.yaml"
+    other_address = SITE.replace("nat: 198.51.100.10", "nat: 198.51.100.11")
+    with outsider("isp", "wan-out", "198.51.100.1/24"), ExitStack() as cleanup:
+        file.write_text(SITE)
+        stack.apply(file)
+        hairpin = hold(cleanup, ("web1", "198.51.100.10", 2222, "db1", 22))
+        assert lines_about_web1(other_address) == ["cuts 1 open connection from web1 to 198.51.100.10:2222"]
+        stack.apply(file)
+        until(lambda: not lines_about_web1(SITE), "the change has ended the connection")
+        hairpin.client.send(b"?")
+        assert not lines_about_web1(SITE)
+
+
 def test_a_connection_that_its_client_has_given_up_is_not_listed(stack, held, tmp_path):
     file = tmp_path / "site.yaml"
     other_address = SITE.replace("nat: 198.51.100.10", "nat: 198.51.100.11")

@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from vswitchctl.model.state.conntrack import Connection, Ends, canonical_address
+from vswitchctl.model.state.conntrack import UNREPLIED, Connection, Ends, canonical_address
 from vswitchctl.runtime.memo import function_cache
 
 # The attributes at the end of a line look like ',zone=5,protoinfo=(state=ESTABLISHED)'.
@@ -106,12 +106,16 @@ def _parse_attributes(text: str) -> _Attributes:
     if not _ALL_ATTRIBUTES.fullmatch(text):
         raise ValueError(f"cannot parse the end of a conntrack entry: {text[:200]!r}")
     attributes = dict(_ONE_ATTRIBUTE.findall(text))
+    state = _parse_state(attributes.get("protoinfo", ""))
+    flags = attributes.get("status", "").split("|")  # Only a verbose dump of the kernel datapath has them.
+    if state == "ESTABLISHED" and "CONFIRMED" in flags and "SEEN_REPLY" not in flags:
+        state += f"/{UNREPLIED}"
     return _Attributes(
         zone=_parse_number(attributes, "zone", _MAX_ZONE),
         timeout=_parse_number(attributes, "timeout", _MAX_WORD) if "timeout" in attributes else None,
         mark=_parse_number(attributes, "mark", _MAX_WORD),
         labels=_parse_number(attributes, "labels", _MAX_LABELS),
-        state=_parse_state(attributes.get("protoinfo", "")),
+        state=state,
         helper=attributes.get("helper", ""),
         parent=_parse_tuple(_without_parentheses(attributes["parent"])) if "parent" in attributes else None,
     )

@@ -372,8 +372,7 @@ def test_a_summary_does_not_suggest_that_another_tenant_gains_all_traffic() -> N
     """
     (line,) = (line for line in plain_lines(None, dedent(text)) if line.endswith("→ network web"))
     assert line == (
-        "gained up to all traffic: network web → network web; "
-        "and up to tcp 7: network lab → network web"
+        "gained up to all traffic: network web → network web; and up to tcp 7: network lab → network web"
     )
 
 

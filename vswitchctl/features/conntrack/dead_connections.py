@@ -17,7 +17,7 @@ from vswitchctl.features.conntrack.revoked_connections import find_revoked_conne
 from vswitchctl.features.conntrack.undeclared_peers import UndeclaredPeers
 from vswitchctl.model.document.nodes import is_managed_bridge
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.state.conntrack import FROM_PORT, Connection
+from vswitchctl.model.state.conntrack import FROM_PORT, UNREPLIED, Connection
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
@@ -56,7 +56,10 @@ def without_dead(
     remaining = []
     dead = set[Sockets]()
     for connection in connections:
-        is_abandoned = not _ABANDONED_STATES.isdisjoint(connection.entry.state.split("/"))
+        states = connection.entry.state.split("/")
+        # A client that keeps sending after a change has cut its connection makes such an entry in a router.
+        is_unanswered = bool(connection.router) and UNREPLIED in states
+        is_abandoned = is_unanswered or not _ABANDONED_STATES.isdisjoint(states)
         has_stopped_vm = any(split_end(end).node in stopped_vms for end in _declared_ends(connection))
         if is_abandoned or has_stopped_vm or _has_lost_peer(rewiring, peers, connection):
             dead.add(connection.sockets)

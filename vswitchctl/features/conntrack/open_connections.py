@@ -38,7 +38,8 @@ class OpenConnection(NamedTuple):
     """A conntrack entry with its interfaces. `client` or `server` is empty for an undeclared system.
 
     The entry is in the zone of either the interface `end` or the NAT router `router`. If the entry knows the
-    client only by a translated address, `hidden_client` has the interface behind that address.
+    client only by a translated address, `hidden_client` has the interface behind that address, and
+    `first_leg` has the sockets of the entry with which the connection has left that client's router.
     """
 
     entry: Connection
@@ -48,6 +49,7 @@ class OpenConnection(NamedTuple):
     end: str = ""
     router: str = ""
     hidden_client: str = ""
+    first_leg: Sockets | None = None
 
 
 def _sockets(protocol: str, ends: Ends) -> Sockets:
@@ -97,7 +99,7 @@ class _HiddenClients:
         self._topology = topology
         self._exit_hosts = {str(found.transits[0].host) for found in find_exits(topology)}
         # The keys have the protocol, the source address and both ports with which a connection has left.
-        self._clients = defaultdict[tuple[str, str, int, int], set[str]](set)
+        self._clients = defaultdict[tuple[str, str, int, int], dict[str, Sockets]](dict)
         self._outer_ports: dict[Sockets, int] = {}
         for connection in connections:
             entry = connection.entry
@@ -108,19 +110,21 @@ class _HiddenClients:
                 # An exit host masquerades the connection once more, but keeps its ports if it can.
                 for source in (left.source, *self._exit_hosts):
                     key = left.protocol, source, left.source_port, left.destination_port
-                    self._clients[key].add(connection.client)
+                    self._clients[key][connection.client] = connection.sockets
 
-    def find(self, sockets: Sockets) -> str:
-        """Return the client's interface, or '' unless exactly one fits."""
+    def reveal(self, connection: OpenConnection) -> OpenConnection:
+        """Add the client's interface to a connection, if exactly one fits."""
+        sockets = connection.sockets
         outer_port = self._outer_ports.get(sockets, sockets.destination_port)
-        clients = self._clients.get((sockets.protocol, sockets.source, sockets.source_port, outer_port), ())
+        clients = self._clients.get((sockets.protocol, sockets.source, sockets.source_port, outer_port), {})
         if len(clients) == 1:
-            return min(clients)
+            client = min(clients)
+            return connection._replace(hidden_client=client, first_leg=clients[client])
         for router in self._topology.routers.values():
             if sockets.source in router.floating:  # Another host may have translated the source.
                 target = floating_target(self._topology, router, sockets.source)
-                return "" if target is None else target.end
-        return ""
+                return connection._replace(hidden_client="" if target is None else target.end)
+        return connection
 
 
 class OpenConnections:
@@ -157,8 +161,7 @@ class OpenConnections:
         connections = list(self._list_connections())
         hidden = _HiddenClients(self._rewiring.old, connections)
         for connection in connections:
-            hidden_client = "" if connection.client else hidden.find(connection.sockets)
-            yield connection._replace(hidden_client=hidden_client)
+            yield connection if connection.client else hidden.reveal(connection)
 
     def _list_connections(self) -> Iterator[OpenConnection]:
         entries = [entry.opened for entry in self._entries if self._is_live(entry)]

@@ -5,7 +5,7 @@ The rules and the translations are checked by the functions that end connections
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -79,6 +79,12 @@ def _has_undeclared_end_in(connection: OpenConnection, subnets: Sequence[IPv4Net
     return False
 
 
+def _without_second_legs(
+    connections: Mapping[Sockets, OpenConnection], listed: Container[Sockets | None]
+) -> dict[Sockets, OpenConnection]:
+    return {sockets: found for sockets, found in connections.items() if found.first_leg not in listed}
+
+
 class Verdicts:
     """Sorts connections into those that are `cut`, `doubtful` or `paused`, and the rest."""
 
@@ -110,6 +116,9 @@ class Verdicts:
         self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
         for sockets in (*self.cut, *self.doubtful):
             self.paused.pop(sockets, None)
+        # A connection that returns through NAT has two legs, and counts only once.
+        self.doubtful = _without_second_legs(self.doubtful, {*self.cut, *self.doubtful})
+        self.cut = _without_second_legs(self.cut, self.cut)
 
     def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
         return [connection for connection in connections if connection.sockets not in self.cut]

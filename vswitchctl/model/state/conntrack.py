@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from ipaddress import IPv4Network, IPv6Network, ip_address
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Final, Literal, NamedTuple
 
 from pydantic import AfterValidator, Field
 
@@ -78,6 +78,10 @@ class ZoneCount(NamedTuple):
     @property
     def full(self) -> bool:
         return 0 < self.most <= self.used
+
+
+UNREPLIED: Final = "UNREPLIED"
+"""This is added to the state of a TCP connection that the kernel has picked up midway, without a reply."""
 
 
 class Ends(NamedTuple):
