@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -12,6 +14,8 @@ from tests.support.lab.labs import Lab
 from tests.support.printed_lines import Lines
 from tests.support.samples.encrypted_site import encrypted_site
 from tests.support.waiting import until
+from vswitchctl.api.routes.events import HEARTBEAT_INTERVAL
+from vswitchctl.lab.lab import API_SOCKET
 
 
 @pytest.fixture(scope="module")
@@ -82,3 +86,19 @@ def test_a_dead_host_stays_in_the_totals_and_is_named(lab: Lab) -> None:
         assert "no data from host hv2" in events.stderr
     finally:
         lab.ok("heal")
+
+
+def test_a_follower_of_another_host_neither_delays_a_restart_nor_fills_the_log(lab: Lab) -> None:
+    log = lab.machine("hv1").path("/var/lib/vswitchctl/daemon.log")
+    known = len(log.read_text())
+    url = "http://localhost/api/v1/events?host=hv2"
+    with lab.process(
+        "hv1", "curl", "-sN", "--noproxy", "*", "--unix-socket", str(API_SOCKET), url
+    ) as follower:
+        assert follower.stdout.readline()
+        daemon = lab.machine("hv1").processes()["daemon"]
+        os.kill(daemon, signal.SIGTERM)
+        # The other host's next heartbeat would end the wait too.
+        until(lambda: "daemon" not in lab.machine("hv1").processes(), "it stops", HEARTBEAT_INTERVAL - 2)
+    lab.ok("heal")
+    assert "ERROR uvicorn" not in log.read_text()[known:]

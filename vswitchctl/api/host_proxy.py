@@ -5,7 +5,9 @@ The host name `.` always means the host that receives the request.
 
 from __future__ import annotations
 
+import socket
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from functools import partial
 from urllib.parse import parse_qsl
 
@@ -122,11 +124,24 @@ class Relay:
                 while piece := await in_thread(waiting, partial(next, raw, b"")):
                     yield piece
             finally:
+                _end_reading(response)
                 response.close()
 
         return StreamingResponse(
             pieces(), response.status_code, _select_headers(response.headers, FORWARDED_REPLY_HEADERS)
         )
+
+
+def _end_reading(response: httpx.Response) -> None:
+    """Wake a thread that still waits for the reply, which would delay the daemon's exit.
+
+    Closing a socket does not wake it (close(2)). See "Extensions" in the documentation of httpx.
+    """
+    stream = response.extensions.get("network_stream")
+    if stream is not None and not response.is_closed:
+        with suppress(OSError):
+            # The method of an SSLSocket would discard the TLS session under the reading thread.
+            socket.socket.shutdown(stream.get_extra_info("socket"), socket.SHUT_RDWR)
 
 
 def _select_headers(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:

@@ -99,8 +99,10 @@ class _BoundSocket(NamedTuple):
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """Reject the error that uvicorn logs if only an idle TLS connection outlasts the shutdown."""
-    return not record.getMessage().startswith("Cancel 0 running task")
+    """Reject the errors that uvicorn logs for the streams and idle connections that a shutdown ends."""
+    _, error, _ = record.exc_info or (None, None, None)
+    is_timeout = "timeout graceful shutdown exceeded" in record.getMessage()
+    return not is_timeout and not isinstance(error, asyncio.CancelledError)
 
 
 class _Uvicorn(uvicorn.Server):
