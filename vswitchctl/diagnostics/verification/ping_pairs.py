@@ -102,7 +102,8 @@ class _Chooser:
         usable = [addresses[one] for one in self._versions if one in addresses and one in own_addresses]
         if not usable:
             kinds = " or ".join(f"IPv{version}" for version in self._versions)
-            return ChosenPair(source, to, obstacle=f"the interfaces do not both have an address of {kinds}")
+            obstacle = f"the topology does not give both interfaces an address of {kinds}"
+            return ChosenPair(source, to, obstacle=obstacle)
         address = usable[0]
         # Networks can use the same addresses, and a ping goes to the holder that is closest to its sender.
         for holder in self._holders[address]:
