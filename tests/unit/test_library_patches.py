@@ -39,6 +39,10 @@ ALLOWED_PATCHES = {
         "os_ken.controller.controller.LOG.disabled",
         "threading.excepthook",
     },
+    "vswitchctl/app_runner/spanning_tree.py": {
+        "os_ken.lib.stplib.Bridge.link_up",
+        "os_ken.lib.stplib.Stp.close",
+    },
     # The command line runs a user's Python file as Python would, and restores these afterwards.
     "vswitchctl/topology/formats/python_source.py": {"sys.argv", "sys.modules", "sys.path"},
     # Only the child process that runs a Mininet script imports these.

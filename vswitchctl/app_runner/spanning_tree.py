@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
+from os_ken.lib import stplib
 from os_ken.ofproto.ofproto_v1_3 import OFPPS_LINK_DOWN
 
 
 def correct_stplib() -> None:
-    """Correct the library if an app has imported it."""
-    stplib = sys.modules.get("os_ken.lib.stplib")
-    if stplib is None:
-        return
     restart_port = stplib.Bridge.link_up
 
     def link_up(bridge: Any, port: Any) -> None:
