@@ -266,6 +266,11 @@ def test_what_others_do_to_their_own_is_not_told(host: Host, web: str) -> None:
     driver = host.new_driver(note)
     try:
         driver.read()
+        # Linux reports the carrier of the fixture's new devices up to a second late (net/core/link_watch.c).
+        while gate.wait(1.2):
+            gate.clear()
+            driver.read()
+        told.clear()
         host.ip("link", "set", "theirs", "up", "mtu", "1300")
         host.ip("link", "set", "theirs2", "up")
         host.ip("addr", "add", "192.0.2.1/24", "dev", "theirs")
