@@ -33,6 +33,8 @@ EVENTS: Final = "text/event-stream"
 LONGEST_URL: Final = 60_000
 """Characters; httpx sends none that are much longer."""
 
+FRAMING_HEADERS: Final = ("content-length", "transfer-encoding")
+
 SECONDS: Final = {"wait": 0.05, "window": 0.05, "timeout": 0.05}
 """Query parameters that make an answer take its time, and how long it may."""
 
@@ -130,6 +132,8 @@ class Asker:
         assume(len(sent.url or "") <= LONGEST_URL)
         # HTTP has no blanks around a value, and httpx sends none.
         headers = {name: value.strip() for name, value in sent.headers.items()}
+        # A case can make up these headers too, but httpx must choose how it frames the body.
+        headers = {name: value for name, value in headers.items() if name.lower() not in FRAMING_HEADERS}
         request = self.http.build_request(
             sent.method or "", sent.url or "", headers=headers, content=sent.body
         )
