@@ -22,6 +22,8 @@ from vswitchctl.reconcile.snapshot import Snapshot
 
 GATEWAY = AnsweredGateway(Owner("site", "routers/red"), "br0", 1, 2, 0x020000000001, ((4, 1),), frozenset())
 
+FIRST_SECOND = [tenths / 10 for tenths in range(11)]
+
 
 class Host:
     """Stands in for the loop and the clock, and records when each packet is sent."""
@@ -75,7 +77,9 @@ def test_a_gateway_is_announced_three_times_even_if_the_announcer_wakes_early() 
 def test_macs_that_never_send_are_refreshed_every_two_seconds_and_addresses_every_minute() -> None:
     host = Host(ActiveGateways(), GATEWAY._replace(macs=(0x020000000002,)))
     host.run_until(130)
-    assert host.send_times == sorted([0, 1, 3, 63, 123, 0, *range(1, 130, 2)])
+    addresses = [*FIRST_SECOND, 3, 63, 123]
+    macs = [*FIRST_SECOND, *range(3, 130, 2)]
+    assert host.send_times == pytest.approx(sorted([*addresses, *macs]))
 
 
 def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_active() -> None:
@@ -86,7 +90,8 @@ def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_ac
     resigning.gateways = frozenset()
     for host in (staying, resigning):
         host.run_until(DOUBT_DELAY + 10)
-    assert staying.send_times == pytest.approx([DOUBT_DELAY + seconds for seconds in (0, 1, 3, 5, 7, 9)])
+    expected = [DOUBT_DELAY + seconds for seconds in (*FIRST_SECOND, 3, 5, 7, 9)]
+    assert staying.send_times == pytest.approx(expected)
     assert resigning.send_times == []
 
 

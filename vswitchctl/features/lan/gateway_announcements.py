@@ -31,6 +31,13 @@ from vswitchctl.runtime.time_scale import scaled
 REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
 
+NAT_REPEAT_INTERVALS: Final = (*[0.1] * 10, ANNOUNCE_INTERVAL)
+"""A gateway that performs NAT is announced ten times in its first second.
+
+Its former host stays active until it notices this host's heartbeats, which takes up to 700 ms. One of its
+announcements in that time draws the traffic back, and the traffic is then lost until the next one from here.
+"""
+
 REFRESH_INTERVAL: Final = 60.0
 """The seconds between two announcements of the IP addresses of a gateway that performs NAT."""
 
@@ -63,14 +70,15 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
         self._active = frozenset(gateway for gateway in last_pass.desired.answered if not gateway.is_leaving)
         for gateway in self._active - previous:
             is_wanted = partial(self._is_active, gateway)
-            refresh_interval = REFRESH_INTERVAL if gateway.macs else None
-            # The IP addresses and the MAC addresses of NAT have different schedules, so announce them
-            # separately.
-            yield Announcement([gateway._replace(macs=())], REPEAT_INTERVALS, is_wanted, refresh_interval)
-            if gateway.macs:
-                delay = DOUBT_DELAY if gateway.is_in_doubt else 0.0
-                macs_only = gateway._replace(addresses=())
-                yield Announcement([macs_only], REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
+            if not gateway.macs:
+                yield Announcement([gateway], REPEAT_INTERVALS, is_wanted)
+                continue
+            # The IP addresses and the MAC addresses of NAT have different schedules.
+            addresses_only = gateway._replace(macs=())
+            yield Announcement([addresses_only], NAT_REPEAT_INTERVALS, is_wanted, REFRESH_INTERVAL)
+            macs_only = gateway._replace(addresses=())
+            delay = DOUBT_DELAY if gateway.is_in_doubt else 0.0
+            yield Announcement([macs_only], NAT_REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
         return _build_frames
