@@ -214,6 +214,12 @@ def test_the_commands_of_hosts_become_a_shell_script() -> None:
     assert "iperf" not in result.notes
 
 
+def test_static_arp_needs_one_command_for_each_host() -> None:
+    imported(script("Mininet(SingleSwitchTopo(5), autoStaticArp=True).start()"), "--commands", "lab.sh")
+    lines = [line for line in Path("lab.sh").read_text().splitlines() if "arp -s" in line]
+    assert [line.count("arp -s") for line in lines] == [4] * 5
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [

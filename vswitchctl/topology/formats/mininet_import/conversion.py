@@ -44,7 +44,7 @@ class Control:
 @dataclass(frozen=True)
 class ImportedLab(Imported):
     shell_script: str
-    """The commands of the hosts that the topology cannot express."""
+    """The commands of the hosts that the topology cannot express, if the caller saves them."""
 
 
 def convert(
@@ -64,7 +64,8 @@ def convert(
         notes.append(f"after 'apply' and before you start an app, run this as root: sh {commands_file} &")
     elif converter.remaining_commands:
         notes.append("to get the commands and ARP entries of the hosts as a script, add --commands FILE")
-    return ImportedLab(document, tuple(notes), converter.shell_script())
+    shell_script = converter.shell_script() if commands_file else ""
+    return ImportedLab(document, tuple(notes), shell_script)
 
 
 def _note(text: str, owners: list[str]) -> str:

@@ -48,6 +48,10 @@ class Recorder:
             raise OverflowError(f"the import records at most {MAX_COMMANDS:,} commands")
         self.recording.commands.append(Command(node, text, self.started, is_in_background))
 
+    def _is_arp_of(self, node: str, command: Command) -> bool:
+        is_same_step = (command.node, command.is_after_start) == (node, self.started)
+        return is_same_step and command.text.startswith(STATIC_ARP)
+
     def install(self) -> None:
         # These come first, because Mininet's other modules import them by name.
         util = mininet("util")
@@ -93,7 +97,13 @@ class Recorder:
 
         def set_arp(node: Any, ip: str, mac: str) -> str:
             self.random_macs.discard(mac)  # The entry is right only if the topology declares that address.
-            self.command(node.name, f"{STATIC_ARP}{ip} {mac}")
+            text = f"{STATIC_ARP}{ip} {mac}"
+            commands = self.recording.commands
+            # Join the entries of a host, because `staticArp` adds one for each pair of hosts.
+            if commands and self._is_arp_of(node.name, commands[-1]):
+                commands[-1].text += f"; {text}"
+            else:
+                self.command(node.name, text)
             return ""
 
         base = mininet("node").Node

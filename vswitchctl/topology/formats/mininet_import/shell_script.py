@@ -12,6 +12,7 @@ _HEADER: Final = (
     "#!/bin/sh",
     "# These commands ran on the hosts of a Mininet script. Run them as root after 'vswitchctl apply'.",
     "# Each has a shell of its own, and the script's pauses are left out.",
+    "# If 'vswitchctl up' has started a private Open vSwitch, set OVS_RUNDIR as for its other tools.",
 )
 
 
