@@ -25,10 +25,15 @@ def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
     return [_build_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
 
 
+def _blames_peer(fault: HealthView) -> bool:
+    return any(blockage.peer for blockage in fault.blocks)
+
+
 def _build_problem(
     cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]
 ) -> ProblemView:
-    worst = worst_health(faults) or faults[0]
+    # A host that only misses a peer names its own port, so prefer the report of the peer itself.
+    worst = worst_health(sorted(faults, key=_blames_peer)) or faults[0]
     # Several hosts may report the same faulty component. Keep only the first reason for each component.
     reasons: dict[tuple[str, ...], str] = {}
     for fault in (worst, *faults, *consequences):

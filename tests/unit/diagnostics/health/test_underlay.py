@@ -74,6 +74,12 @@ def causes(views):
     return sorted(problem.cause for problem in group_faults(views))
 
 
+@pytest.mark.parametrize("host", ["hv1", "hv3"])
+def test_a_missing_vlan_is_located_at_the_uplink_that_lacks_it(host):
+    [problem] = group_faults(vlan_views(lambda network, hosts: network == "db" and host in hosts))
+    assert problem.entity == f"nodes/rack-br-{host}"
+
+
 @pytest.mark.parametrize(
     ("state", "remedy"),
     [
