@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from vswitchctl.changes.vm_protection import lost_limit_warnings
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.drivers.netlink.displaced_routes import find_displaced_routes
-from vswitchctl.drivers.netns import find_processes
+from vswitchctl.drivers.netns import describe_processes, find_processes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.meter import supported_meters
@@ -19,7 +19,6 @@ from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.reconcile.diff import Delta, diff
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.similar_names import list_some
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[WarningView]:
@@ -74,7 +73,7 @@ def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[WarningView
         and change.owner.entity == Section.NODES.id(str(change.key))
     }
     for namespace, processes in sorted(find_processes(owners).items()):
-        names = list_some([f"{name} (PID {pid})" for pid, name in sorted(processes.items())])
+        names = describe_processes(processes)
         yield WarningView(
             code="processes-stranded",
             entity=owners[namespace].entity,

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import socket
 import struct
 import sys
@@ -46,6 +45,7 @@ from vswitchctl.drivers.netlink.message import (
     TC_H_INGRESS,
     UNFINISHED,
 )
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
 from vswitchctl.runtime.memo import function_cache
 
@@ -253,15 +253,11 @@ def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
     kernel and without any tag, yield all global addresses.
     """
     addresses = [parse_address(body) for body in bodies]
-    if _kernel_version() >= (5, 18) or any(address.protocol is not None for address in addresses):
+    is_new_kernel = parse_version(os.uname().release) >= (5, 18)
+    if is_new_kernel or any(address.protocol is not None for address in addresses):
         yield from (address for address in addresses if address.protocol == ROUTE_PROTOCOL)
     else:
         yield from (address for address in addresses if address.scope == RT_SCOPE_UNIVERSE)
-
-
-def _kernel_version() -> tuple[int, ...]:
-    numbers = re.findall(r"\d+", os.uname().release)
-    return tuple(map(int, numbers[:2]))
 
 
 def parse_link_header(body: bytes) -> tuple[int, int]:

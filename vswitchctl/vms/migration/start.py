@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Generator, Mapping
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
-from vswitchctl.drivers.netns import find_processes
+from vswitchctl.drivers.netns import describe_processes, find_processes
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.topologies.allocation import claims
@@ -30,7 +30,7 @@ from vswitchctl.model.views.vms import (
     MigrationWay,
 )
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
-from vswitchctl.topology.similar_names import list_some, suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.vms.migration.destination_check import DestinationCheck, Guest
 from vswitchctl.vms.migration.evacuate import FORCE_REMEDY, Evacuation
 from vswitchctl.vms.migration.evacuation_targets import assign_destinations
@@ -377,6 +377,5 @@ def _no_bridge_error(host: str, guest: str, others: Collection[str]) -> UserErro
 
 
 def _describe_staying_processes(namespace: str) -> list[str]:
-    processes = find_processes([namespace]).get(namespace, {})
-    names = [f"{name} (PID {pid})" for pid, name in sorted(processes.items())]
-    return [f"these processes stay behind and lose their network: {list_some(names)}"] if names else []
+    names = describe_processes(find_processes([namespace]).get(namespace, {}))
+    return [f"these processes stay behind and lose their network: {names}"] if names else []
