@@ -88,7 +88,10 @@ def test_a_dead_host_stays_in_the_totals_and_is_named(lab: Lab) -> None:
         lab.ok("heal")
 
 
-def test_a_follower_of_another_host_neither_delays_a_restart_nor_fills_the_log(lab: Lab) -> None:
+@pytest.mark.parametrize("stopped", ["hv1", "hv2"])
+def test_a_follower_of_another_host_neither_delays_a_restart_nor_fills_the_log(
+    lab: Lab, stopped: str
+) -> None:
     log = lab.machine("hv1").path("/var/lib/vswitchctl/daemon.log")
     known = len(log.read_text())
     url = "http://localhost/api/v1/events?host=hv2"
@@ -96,9 +99,10 @@ def test_a_follower_of_another_host_neither_delays_a_restart_nor_fills_the_log(l
         "hv1", "curl", "-sN", "--noproxy", "*", "--unix-socket", str(API_SOCKET), url
     ) as follower:
         assert follower.stdout.readline()
-        daemon = lab.machine("hv1").processes()["daemon"]
+        daemon = lab.machine(stopped).processes()["daemon"]
         os.kill(daemon, signal.SIGTERM)
         # The other host's next heartbeat would end the wait too.
-        until(lambda: "daemon" not in lab.machine("hv1").processes(), "it stops", HEARTBEAT_INTERVAL - 2)
+        until(lambda: "daemon" not in lab.machine(stopped).processes(), "it stops", HEARTBEAT_INTERVAL - 2)
+        assert follower.wait(HEARTBEAT_INTERVAL) != 0, "the client sees that the stream is incomplete"
     lab.ok("heal")
     assert "ERROR uvicorn" not in log.read_text()[known:]

@@ -45,6 +45,10 @@ FORWARDED_REPLY_HEADERS = (
 """The headers that the proxy copies from the other host's reply."""
 
 
+class BrokenReply(Exception):
+    """The other host's reply has broken off. Only an exception makes uvicorn break off the client's too."""
+
+
 class Relay:
     """ASGI middleware that forwards an authenticated request to the host named by `?host=NAME`."""
 
@@ -123,6 +127,8 @@ class Relay:
             try:
                 while piece := await in_thread(waiting, partial(next, raw, b"")):
                     yield piece
+            except httpx.TransportError as error:
+                raise BrokenReply from error
             finally:
                 _end_reading(response)
                 response.close()

@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 import uvicorn
 from fastapi import FastAPI
 
+from vswitchctl.api.host_proxy import BrokenReply
 from vswitchctl.api.problems import problem_of, problem_response
 from vswitchctl.errors import RetryableError
 from vswitchctl.http_server.limits import ApiLimits
@@ -105,6 +106,12 @@ def _is_worth_logging(record: logging.LogRecord) -> bool:
     return not is_timeout and not isinstance(error, asyncio.CancelledError)
 
 
+def _is_own_fault(record: logging.LogRecord) -> bool:
+    """Reject the error for a relayed reply that another host has broken off, as in its restart."""
+    _, error, _ = record.exc_info or (None, None, None)
+    return not isinstance(error, BrokenReply)
+
+
 class _Uvicorn(uvicorn.Server):
     """A uvicorn server that supports a different protocol and TLS settings on each listening socket.
 
@@ -123,6 +130,7 @@ class _Uvicorn(uvicorn.Server):
         self.bound_sockets: list[_BoundSocket] = []
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        logging.getLogger("uvicorn.error").addFilter(_is_own_fault)
         await super().startup(sockets=[])
         self._acceptors = [
             Acceptor(self._create_listener(bound), self._limits) for bound in self.bound_sockets
