@@ -27,7 +27,7 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
         )
     if view.ending:
         yield (
-            f"  the change will close the open connections of {counted(view.ending, 'endpoint pair')}. The "
+            f"  the change will close any open connections of {counted(view.ending, 'endpoint pair')}. The "
             "endpoints remain in the topology, but some of their traffic is no longer allowed"
         )
     if view.replugged:

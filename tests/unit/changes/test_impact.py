@@ -109,7 +109,7 @@ def test_the_view_names_rules_and_lines_before_and_after() -> None:
         "      no rule of ACL 'web' allows the packet at a:eth0 (new.yaml:9);"
         " before: rule 1 of ACL 'web' allows the packet (old.yaml:9)",
         (
-            "  the change will close the open connections of 1 endpoint pair. The endpoints remain in "
+            "  the change will close any open connections of 1 endpoint pair. The endpoints remain in "
             "the topology, but some of their traffic is no longer allowed"
         ),
         "  the change will disconnect or modify the devices or ports of these objects: links/x",
