@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.changes.vm_protection import lost_limit_warnings
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.drivers.netlink.displaced_routes import find_displaced_routes
-from vswitchctl.drivers.netns import describe_processes, find_processes
+from vswitchctl.drivers.netns import find_processes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.meter import supported_meters
@@ -19,6 +19,7 @@ from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.reconcile.diff import Delta, diff
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.similar_names import list_some
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[WarningView]:
@@ -62,6 +63,11 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
             message=move,
             remedy=f"{confirm}. {rename}",
         )
+
+
+def describe_processes(processes: Mapping[int, str]) -> str:
+    """Name the first few processes that `find_processes` has found in a namespace."""
+    return list_some([f"{name} (PID {pid})" for pid, name in sorted(processes.items())])
 
 
 def stranded_process_warnings(changes: Iterable[Change]) -> Iterator[WarningView]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +13,6 @@ from typing import TypeVar
 
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
-from vswitchctl.topology.similar_names import list_some
 
 NETNS_DIR = Path("/run/netns")
 """The directory that contains the named network namespaces (see ip-netns(8))."""
@@ -112,11 +111,6 @@ def find_processes(namespaces: Iterable[str]) -> dict[str, dict[int, str]]:
                 command = (process / "comm").read_text(errors="replace").strip()
                 processes.setdefault(by_inode[inode], {})[int(process.name)] = command
     return processes
-
-
-def describe_processes(processes: Mapping[int, str]) -> str:
-    """Name the first few processes that `find_processes` has found in a namespace."""
-    return list_some([f"{name} (PID {pid})" for pid, name in sorted(processes.items())])
 
 
 def _enter_and_compare(pid: int, namespace: str) -> bool:

@@ -142,7 +142,10 @@ def test_a_route_that_widens_names_the_new_destinations():
     assert traffic(narrow, ("to: 203.0.113.0/24", "to: default")) == [
         f"gained all traffic: mail:eth0 → {others}, NAT address 198.51.100.11",
         f"gained all traffic: shop:eth0 → {others}, NAT address 198.51.100.10",
-        "gained tcp 445: mail:eth0 → nas:eth0, and 1 more pair (from network web to network lan), not certain",
+        (
+            "gained tcp 445: mail:eth0 → nas:eth0, and 1 more pair (from network web to network lan), "
+            "not certain"
+        ),
     ]
 
 

@@ -9,9 +9,10 @@ import threading
 import time
 from collections.abc import Callable, Collection, Generator, Mapping
 
+from vswitchctl.changes.host_changes import describe_processes
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
-from vswitchctl.drivers.netns import describe_processes, find_processes
+from vswitchctl.drivers.netns import find_processes
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.topologies.allocation import claims
