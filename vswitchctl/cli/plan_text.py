@@ -281,8 +281,7 @@ def pairs_text(change: ChangedPairs) -> str:
     if change.inside_port:
         parts.append(f"inside port {change.inside_port}")
     if change.pairs > 1:
-        sources = _name_side(change.networks[0], change.source)
-        destinations = _name_side(change.networks[1], change.to)
+        sources, destinations = map(_name_network, change.networks)
         parts.append(f"{_format_omitted(change.pairs - 1, 'pair')} (from {sources} to {destinations})")
     if change.later_vms:
         parts.append("also for VMs that join later")
@@ -291,9 +290,8 @@ def pairs_text(change: ChangedPairs) -> str:
     return ", ".join(parts)
 
 
-def _name_side(network: str, example: str) -> str:
-    is_endpoint = ":" in example  # A declared network can have the name 'outside' too.
-    return "undeclared systems" if network == "outside" and not is_endpoint else f"network {network}"
+def _name_network(network: str) -> str:
+    return "undeclared systems" if network == "outside" else f"network {network}"
 
 
 def _with_addresses(name: str, addresses: str) -> str:

@@ -13,6 +13,7 @@ from vswitchctl.changes.traffic import summary
 from vswitchctl.changes.traffic.words import with_way
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.cli.plan_text import traffic_lines
+from vswitchctl.cli.traffic_summary import summary_text
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView, PlanView
 from vswitchctl.reachability.check import decide_assertions
@@ -133,6 +134,32 @@ def test_a_forward_to_another_inside_port_is_a_change():
 def test_a_rule_opens_a_port_in_the_middle_of_a_forward():
     assert traffic(SITE, ("ports: 80", "ports: [23, 80]")) == [
         "gained tcp 23: outside → shop:eth0, NAT address 198.51.100.10"
+    ]
+
+
+def test_further_pairs_with_the_outside_are_called_undeclared():
+    without_floating_ip = replaced(SITE, ("    floating: {198.51.100.11: mail}\n", ""))
+    assert traffic(without_floating_ip, ("to: default", "to: 203.0.113.0/24"))[0].endswith(
+        "and 1 more pair (from network web to undeclared systems)"
+    )
+
+
+def test_a_network_with_the_name_outside_is_not_the_outside():
+    site = dedent("""\
+        name: t
+        networks: {outside: {subnets: 10.1.0.0/24}}
+        nodes:
+          s: {kind: bridge}
+          a: {kind: namespace, bridge: s, interfaces: {eth0: {network: outside, ip: 10.1.0.1/24}}}
+          b: {kind: namespace, bridge: s, interfaces: {eth0: {network: outside, ip: 10.1.0.2/24}}}
+          c: {kind: namespace, bridge: s, interfaces: {eth0: {network: outside, ip: 10.1.0.3/24, acls: c}}}
+        acls:
+          c: [{direction: in, action: allow, protocol: tcp, ports: 80}]
+        """)
+    view = plan(site, ("ports: 80", "ports: [22, 80]"))
+    assert summary_text(view.declared.traffic) == "up to tcp 22: network 'outside' → network 'outside'"
+    assert printed(view)[1:] == [
+        "gained tcp 22: a:eth0 → c:eth0, and 1 more pair (from network 'outside' to network 'outside')"
     ]
 
 

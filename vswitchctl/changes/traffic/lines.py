@@ -220,7 +220,13 @@ def _name(group: Group, station: Station) -> str:
 
 def _network(group: Group, ids: Ranges) -> str:
     is_behind_next_hop = group.port.hops and (ids & ROUTABLE) - group.primary
-    return OUTSIDE if group.port.is_uplink or is_behind_next_hop else group.port.network
+    return OUTSIDE if group.port.is_uplink or is_behind_next_hop else _declared_network(group)
+
+
+def _declared_network(group: Group) -> str:
+    """Return the network's name, in quotes if it would otherwise mean the undeclared systems."""
+    name = group.port.network
+    return f"'{name}'" if name == OUTSIDE else name
 
 
 def _describe_name(found: NameDifference) -> Line:
@@ -231,7 +237,7 @@ def _describe_name(found: NameDifference) -> Line:
         source=group.stations[0].name,
         to=found.name,
         pairs=len(group.stations),
-        networks=(group.port.network, found.name),
+        networks=(_declared_network(group), found.name),
     )
     ending = change.pairs if _stays(group) and not group.is_future and not found.gained else 0
     return Line(change, found, (group.stations[0],), found.services, "", group.is_future, ending)

@@ -106,7 +106,7 @@ class ChangedPairs(View):
     networks: tuple[str, str] = Field(
         description=(
             "The networks of the sources and of the destinations. The value 'outside' stands for all systems "
-            "that the topology does not declare."
+            "that the topology does not declare. A network with that name appears in single quotes."
         )
     )
     nat_address: str = Field(
