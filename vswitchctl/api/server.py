@@ -99,19 +99,6 @@ class _BoundSocket(NamedTuple):
     load_tls: TlsContextLoader | None
 
 
-def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """Reject the errors that uvicorn logs for the streams and idle connections that a shutdown ends."""
-    _, error, _ = record.exc_info or (None, None, None)
-    is_timeout = "timeout graceful shutdown exceeded" in record.getMessage()
-    return not is_timeout and not isinstance(error, asyncio.CancelledError)
-
-
-def _is_own_fault(record: logging.LogRecord) -> bool:
-    """Reject the error for a relayed reply that another host has broken off, as in its restart."""
-    _, error, _ = record.exc_info or (None, None, None)
-    return not isinstance(error, BrokenReply)
-
-
 class _Uvicorn(uvicorn.Server):
     """A uvicorn server that supports a different protocol and TLS settings on each listening socket.
 
@@ -130,7 +117,7 @@ class _Uvicorn(uvicorn.Server):
         self.bound_sockets: list[_BoundSocket] = []
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        logging.getLogger("uvicorn.error").addFilter(_is_own_fault)
+        logging.getLogger("uvicorn.error").addFilter(self._is_worth_logging)
         await super().startup(sockets=[])
         self._acceptors = [
             Acceptor(self._create_listener(bound), self._limits) for bound in self.bound_sockets
@@ -138,6 +125,15 @@ class _Uvicorn(uvicorn.Server):
         for acceptor in self._acceptors:
             acceptor.open()
         self._ready()
+
+    def _is_worth_logging(self, record: logging.LogRecord) -> bool:
+        """Reject the errors that uvicorn logs when a shutdown of this or another host ends a connection."""
+        _, error, _ = record.exc_info or (None, None, None)
+        if isinstance(error, BrokenReply):
+            return False
+        is_timeout = "timeout graceful shutdown exceeded" in record.getMessage()
+        is_cancelled = is_timeout or isinstance(error, asyncio.CancelledError)
+        return not (self.should_exit and is_cancelled)
 
     async def main_loop(self) -> None:
         """Sleep until the server must stop. The base class would wake up ten times per second."""
@@ -161,7 +157,6 @@ class _Uvicorn(uvicorn.Server):
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         for acceptor in self._acceptors:
             await acceptor.close()
-        logging.getLogger("uvicorn.error").addFilter(_is_worth_logging)
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager
