@@ -32,7 +32,7 @@ REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
 
 NAT_REPEAT_INTERVALS: Final = (*[0.1] * 10, ANNOUNCE_INTERVAL)
-"""A gateway that performs NAT is announced ten times in its first second.
+"""A gateway that performs NAT repeats its first announcement ten times within a second.
 
 Its former host stays active until it notices this host's heartbeats, which takes up to 700 ms. One of its
 announcements in that time draws the traffic back, and the traffic is then lost until the next one from here.
