@@ -194,6 +194,7 @@ def apply(stack: Stack, text: str) -> None:
 @pytest.fixture(scope="module", params=SUCCESSORS)
 def left(shared: Stack, request: pytest.FixtureRequest) -> Iterator[Leftovers]:
     """Let the first holder leave every kind of state, hand the names over, and look at what remains."""
+    earlier_drift = shared.get("/events:latest?kind=drift")  # Other files kill the shared switch.
     with ExitStack() as cleanup:
         macs = {
             "rack": add_quiet_outsider(cleanup, "rack", "lan-out", "10.1.0.99/24"),
@@ -245,7 +246,7 @@ def left(shared: Stack, request: pytest.FixtureRequest) -> Iterator[Leftovers]:
             return [line for line in shared.get("/acls/log") if "10.1.0.12" in line["packet"]]
 
         tenants = [line["tenant"] for line in until(new_log_lines, "a packet is logged")[-1:]]
-        drift = shared.get("/events:latest?kind=drift")
+        drift = [event for event in shared.get("/events:latest?kind=drift") if event not in earlier_drift]
         yield Leftovers(request.param, answered, listed, learned, *counts, tenants, drift)
 
 
