@@ -374,6 +374,21 @@ class DevicePass:
         if ovs_holds_devices and not returns_devices:
             # Wait until ovs-vswitchd has deleted the ports, because their internal devices exist until then.
             self._await_removals()
+        self._delete_left_devices(plan.ovs_down)
+
+    def _delete_left_devices(self, removals: Iterable[Change]) -> None:
+        """Delete the devices of removed bridges that a crash of ovs-vswitchd has left behind.
+
+        On the userspace datapath, a bridge has a persistent TAP device (netdev_linux_construct_tap in
+        lib/netdev-linux.c). The next ovs-vswitchd knows nothing of it, and its name would stay taken.
+        """
+        bridges = [one for one in removals if one.kind is Kind.BRIDGE and one.key in self.netlink.taps]
+        if not bridges:
+            return
+        configured = self._state.ovs.read().names
+        taps = self._state.netlink.read().taps
+        left = [bridge for bridge in bridges if bridge.key in taps and bridge.key not in configured]
+        self._apply("devices of removed bridges", self._state.netlink.apply, left)
 
     def _await_removals(self) -> None:
         self._state.lock.progress("waiting for Open vSwitch to delete ports", REMOVAL_TIMEOUT)

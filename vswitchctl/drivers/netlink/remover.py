@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, underlays
+from vswitchctl.drivers.netlink.parse import TAP
 from vswitchctl.drivers.netlink.reader import LocatedLink, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import Work, refused
 from vswitchctl.model.state.changes import Change, Kind
@@ -44,6 +45,8 @@ class Remover(Work):
             devices: Iterable[LocatedLink] = ()
             if change.kind is Kind.LINUX_BRIDGE:
                 devices = self._find_bridge(change)
+            elif change.kind is Kind.BRIDGE:
+                devices = self._find_switch_device(change)
             elif change.kind is Kind.VETH:
                 devices = self._choose_ends_to_delete(ends.get(str(change.key), []), doomed_namespaces)
             elif change.kind is Kind.TUN:
@@ -55,6 +58,12 @@ class Remover(Work):
     def _find_bridge(self, change: Change) -> Iterator[LocatedLink]:
         link = self.host.link(ROOT, str(change.key))
         if link is not None and link.kind == "bridge" and link.owner == change.owner:
+            yield LocatedLink(ROOT, link)
+
+    def _find_switch_device(self, change: Change) -> Iterator[LocatedLink]:
+        """Yield the TAP device of a removed Open vSwitch bridge. Such a device never has a tag."""
+        link = self.host.link(ROOT, str(change.key))
+        if link is not None and link.kind == TAP and not link.alias:
             yield LocatedLink(ROOT, link)
 
     def _find_tun(self, change: Change) -> Iterator[LocatedLink]:
