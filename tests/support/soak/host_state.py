@@ -9,9 +9,12 @@ from tests.support.soak.documents import bridge_name
 from tests.support.soak.hosts import Host
 from tests.support.soak.site import Site
 
+_LIST_BRIDGES = "ovs-vsctl --timeout=30 --db=unix:/run/vswitchctl/ovs/db.sock list-br"
+"""The sockets do not tell which bridges exist, because a killed ovs-vswitchd leaves its own behind."""
+
 _DUMP = r"""
-for socket in /run/vswitchctl/ovs/*.mgmt; do
-    [ -e "$socket" ] || continue
+for bridge in $($1); do
+    socket=/run/vswitchctl/ovs/$bridge.mgmt
     for dump in "--no-stats --no-names dump-flows" dump-groups dump-meters; do
         ovs-ofctl -O OpenFlow14 $dump "unix:$socket" |
             sed -z 's/bands=\n/bands=/g' | sed "s|^|${socket##*/} |"
@@ -32,8 +35,8 @@ _TRACEBACK = re.compile(r".*\n?Traceback \(most recent call last\):\n(?:[ \t].*\
 
 def read_state(host: Host) -> set[str]:
     """Return the flows, groups, meters, devices and DHCP files of a host as lines."""
-    done = host.lab.on(host.name, "sh", "-c", _DUMP)
-    assert "ovs-ofctl" not in done.stderr, f"cannot read the switch of {host.name}: {done.stderr}"
+    done = host.lab.on(host.name, "sh", "-c", _DUMP, "sh", _LIST_BRIDGES)
+    assert "ovs-" not in done.stderr, f"cannot read the switch of {host.name}: {done.stderr}"
     lines = (line for line in done.stdout.splitlines() if not _VOLATILE_LINE.search(line))
     return {re.sub(r" (tentative|qlen \d+)", "", line) for line in lines}
 
@@ -54,9 +57,12 @@ def leftovers(site: Site) -> Iterator[str]:
             name for name in site.histories if host.name not in documents.get(name, {}).get("hosts", ())
         ]
         links = site.lab.run(host.name, "ip", "-o", "link").splitlines() if absent else []
+        bridges = site.lab.run(host.name, *_LIST_BRIDGES.split()).split() if absent else []
         for name in absent:
             yield from (f"{host.name} has {link}" for link in links if f"vswitchctl:{name}/" in link)
-            if host.path(f"/run/vswitchctl/ovs/{bridge_name(name, host.name)}.mgmt").exists():
+            bridge = bridge_name(name, host.name)
+            yield from (f"{host.name} has {link}" for link in links if f": {bridge}: " in link)
+            if bridge in bridges:
                 yield f"{host.name} has the bridge of {name}"
         if not documents:
             yield from (f"{host.name} has {link}" for link in links if "vswitchctl:" in link)
