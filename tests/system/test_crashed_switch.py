@@ -1,4 +1,4 @@
-"""A crash of ovs-vswitchd in the middle of a change leaves nothing behind."""
+"""A removed bridge leaves no device behind when ovs-vswitchd crashes, and takes no foreign one with it."""
 
 import os
 import signal
@@ -8,16 +8,23 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
+from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack, kill
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.both_datapaths
+stack = fresh_stack
 
 
+def apply_bridge(stack: Stack, directory: Path, name: str) -> None:
+    file = directory / f"{name}.yaml"
+    file.write_text(f"name: {name}\nnodes:\n  br-{name}: {{kind: bridge}}\n")
+    stack.apply(file)
+
+
+@pytest.mark.both_datapaths
 def test_a_crash_during_the_removal_of_a_bridge_frees_its_name(stack: Stack, tmp_path: Path) -> None:
-    for name in ("gone", "kept"):
-        (tmp_path / f"{name}.yaml").write_text(f"name: {name}\nnodes:\n  br-{name}: {{kind: bridge}}\n")
-        stack.apply(tmp_path / f"{name}.yaml")
+    apply_bridge(stack, tmp_path, "gone")
+    apply_bridge(stack, tmp_path, "kept")
     pid = int((stack.rundir / "ovs-vswitchd.pid").read_text())
 
     with ThreadPoolExecutor(1) as thread:
@@ -31,4 +38,17 @@ def test_a_crash_during_the_removal_of_a_bridge_frees_its_name(stack: Stack, tmp
 
     until(lambda: "br-gone" not in run("ip", "-o", "link"), "the bridge's device is gone")
     assert "br-kept" in run("ip", "-o", "link")
-    stack.apply(tmp_path / "gone.yaml")
+    apply_bridge(stack, tmp_path, "gone")
+
+
+def test_a_device_that_the_switch_could_not_open_survives_its_bridge(stack: Stack, tmp_path: Path) -> None:
+    apply_bridge(stack, tmp_path, "gone")
+    stack.cli("down")
+    run("ip", "tuntap", "add", "br-gone", "mode", "tap", "multi_queue")
+    try:
+        stack.cli("up")
+        until(lambda: "could not" in stack.vsctl("get", "interface", "br-gone", "error"), "the switch fails")
+        stack.cli("destroy", "gone", "--yes")
+        assert "br-gone" in run("ip", "-o", "link")
+    finally:
+        run("ip", "tuntap", "del", "br-gone", "mode", "tap", "multi_queue")

@@ -382,8 +382,10 @@ class DevicePass:
         On the userspace datapath, a bridge has a persistent TAP device (netdev_linux_construct_tap in
         lib/netdev-linux.c). The next ovs-vswitchd knows nothing of it, and its name would stay taken.
         """
-        bridges = [one for one in removals if one.kind is Kind.BRIDGE and one.key in self.netlink.taps]
-        if not bridges:
+        removed = (change for change in removals if change.kind is Kind.BRIDGE)
+        # A TAP device that ovs-vswitchd could not open belongs to another program.
+        bridges = [bridge for bridge in removed if bridge.key not in self.ovs.deviceless]
+        if not any(bridge.key in self.netlink.taps for bridge in bridges):
             return
         configured = self._state.ovs.read().names
         taps = self._state.netlink.read().taps

@@ -235,6 +235,7 @@ class _SnapshotBuilder:
     resumed: set[PortKey] = field(default_factory=set)
     heard: dict[PortKey, frozenset[int]] = field(default_factory=dict)
     bonds: dict[PortKey, BondState] = field(default_factory=dict)
+    deviceless: set[str] = field(default_factory=set)
     names: dict[str, Owner | None] = field(default_factory=dict)
     foreign_ports: dict[str, str] = field(default_factory=dict)
     foreign: list[Foreign] = field(default_factory=list)
@@ -256,6 +257,8 @@ class _SnapshotBuilder:
         self.ports[port.name] = (row, bridge_row)
         self.interfaces.extend(port.interfaces)
         if port.name == bridge.name:
+            if port.error:
+                self.deviceless.add(bridge.name)
             return  # Skip the bridge's built-in port, which has the same name as the bridge.
         for name in port.interfaces:
             self.names[name] = port.owner
@@ -389,6 +392,7 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
         resumed=frozenset(draft.resumed),
         heard=draft.heard,
         bonds=draft.bonds,
+        deviceless=frozenset(draft.deviceless),
         names=draft.names,
         datapath_types=datapath_types,
         foreign=tuple(sorted(draft.foreign, key=lambda foreign: (foreign.kind, foreign.name))),

@@ -510,6 +510,7 @@ class ObservedOvs:
       the port has worked at any time since ovs-vswitchd added it.
     - `resumed` lists the ports whose BFD session has outlived a failure at both ends.
     - `heard` holds, for each port that receives heartbeats, the IDs of the sending hosts.
+    - `deviceless` lists the bridges whose own device ovs-vswitchd has failed to create or to open.
     """
 
     owned: OvsState
@@ -523,6 +524,7 @@ class ObservedOvs:
     resumed: frozenset[PortKey] = frozenset()
     heard: Mapping[PortKey, frozenset[int]] = field(default_factory=dict)
     bonds: Mapping[PortKey, BondState] = field(default_factory=dict)
+    deviceless: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
