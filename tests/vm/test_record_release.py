@@ -15,7 +15,7 @@ def test_a_recorded_release_has_the_same_files_and_features_as_the_last_release(
     run(sys.executable, "-m", "tests.compat.record", str(folder))
     assert read_releases(tmp_path) == {"v9": __version__}
     assert read_promises(tmp_path) == dict.fromkeys(current_promises(), "v9")
-    released = ROOT / "tests/compat/a81ca25"
+    released = ROOT / "tests/compat/0.2.0"
     assert {path.name for path in released.iterdir()} <= {path.name for path in folder.iterdir()}
     shop = json.loads((folder / "show-shop.json").read_text())
     assert shop["view"] == {"generation": 4}

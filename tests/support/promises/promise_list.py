@@ -1,9 +1,10 @@
 """Reads and extends `promises.txt` and `releases.txt` in `tests/compat`.
 
-`releases.txt` has the folder and the version of each recorded release, oldest first. `promises.txt` is
-sorted, and each of its lines has a kind, a subject, a claim and the release that first made the promise:
+`releases.txt` has the folder and the version of each recorded release, oldest first. A folder is named after
+its version, with a number if that version was recorded again. `promises.txt` is sorted, and each of its lines
+has a kind, a subject, a claim and the release that first made the promise:
 
-    command | vswitchctl apply | parameter yes --yes | 2fbbe77
+    command | vswitchctl apply | parameter yes --yes | 0.1.0
 
 A claim holds if the current code makes the same claim. The exception is `requires only`, which also holds if
 the current code requires less. A promise that is made between two releases has the release `next`.

@@ -64,7 +64,7 @@ def test_every_new_key_declares_its_release(record: str) -> None:
 @pytest.mark.parametrize("since", [None, "0.2.0"])
 def test_a_missing_or_published_release_is_noticed(since: str | None) -> None:
     model = create_model("Interface", __base__=Interface, colour=(str, key("", since=since)))
-    assert list(keys_without_release(model, "a81ca25")) == ["Interface.colour"]
+    assert list(keys_without_release(model, "0.2.0")) == ["Interface.colour"]
 
 
 def test_this_release_supports_all_its_keys() -> None:
