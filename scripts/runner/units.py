@@ -77,7 +77,7 @@ class Unit:
 
 SCRIPTS: Final = (
     Unit("scripts/lint", "quick"),
-    Unit("scripts/page --check", "quick"),
+    Unit("scripts/build-web-ui --check", "quick"),
     Unit("scripts/library-versions lowest", "full"),
     Unit("scripts/library-versions highest", "full"),
     Unit("scripts/other-debian", "full"),

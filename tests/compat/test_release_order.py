@@ -35,7 +35,7 @@ def test_a_refusal_names_the_newest_release_that_the_keys_need(monkeypatch):
 
 @pytest.mark.parametrize(("installed", "other", "code"), [("0.9.0", "0.10.0", 1), ("0.10.0", "0.9.0", 0)])
 def test_the_package_knows_which_release_refused_a_downgrade(installed, other, code):
-    script = (ROOT / "scripts/debian/prerm").read_text().replace("@VERSION@", installed)
+    script = (ROOT / "scripts/packaging/debian/prerm").read_text().replace("@VERSION@", installed)
     command = ["sh", "-c", script, "prerm", "failed-upgrade", f"{other}+debian12.1"]
     assert subprocess.run(command, check=False).returncode == code
 

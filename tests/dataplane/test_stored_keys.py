@@ -79,7 +79,7 @@ def test_rows_of_schema_1_23_are_read_and_not_rewritten(tmp_path: Path) -> None:
 
 
 def test_the_package_refuses_a_release_that_lacks_a_stored_key(tmp_path: Path) -> None:
-    script = (ROOT / "scripts/debian/prerm").read_text().replace("@VERSION@", "9.0.0")
+    script = (ROOT / "scripts/packaging/debian/prerm").read_text().replace("@VERSION@", "9.0.0")
     script = script.replace("/usr/lib/vswitchctl/bin/python3", sys.executable)
     network = Network(tenant="t", dhcp={"lease_time": "10m"})
     with intent_server() as server, closing(Client(server.remote, timeout=SECONDS)) as database:

@@ -53,7 +53,7 @@ mkdir -p local/abstractions
 touch local/usr.lib.libvirt.virt-aa-helper local/abstractions/libvirt-qemu
 # Where these programs are links to uutils, the profile does not cover them.
 echo 'audit deny /usr/bin/{{cat,readlink}} x,' >local/usr.sbin.libvirtd
-# scripts/kernel-vm-init puts a script in the place of this link.
+# scripts/kernel/init puts a script in the place of this link.
 echo '/etc/alternatives/iptables PUx,' >>local/usr.sbin.libvirtd
 apparmor_parser --replace {PROFILES} {DNSMASQ_PROFILE}
 """

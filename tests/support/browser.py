@@ -120,7 +120,7 @@ def expect_no_problem(page: Page) -> None:
 def assert_accessible(page: Page) -> None:
     """Fail if axe-core finds a serious or critical violation in the current view."""
     if not page.evaluate("'axe' in window"):
-        assert AXE_SCRIPT.is_file(), "axe-core is not installed; run scripts/page --tools"
+        assert AXE_SCRIPT.is_file(), "axe-core is not installed; run scripts/build-web-ui --tools"
         page.evaluate(AXE_SCRIPT.read_text())
     run_axe = "async () => (await axe.run({resultTypes: ['violations'], preload: false})).violations"
     violations = [

@@ -43,7 +43,7 @@ def environment() -> Iterator[dict[str, str]]:
         yield environment
     finally:
         set_reaper(True)
-        subprocess.run([str(ROOT / "scripts/quickstart-vm"), "down"], env=environment, check=False)
+        subprocess.run([str(ROOT / "scripts/lib/quickstart-vm"), "down"], env=environment, check=False)
         if stack.run_dir.exists():
             stack.call("down", "--purge")
         shutil.rmtree(directory, ignore_errors=True)

@@ -65,7 +65,7 @@ def is_needed_by_firewalld(file: Path) -> bool:
     """Check whether a file is a service that a zone or a policy of firewalld names.
 
     firewalld refuses its whole configuration if such a service is missing, so the file must stay after an
-    uninstallation. scripts/debian/postrm has the same test.
+    uninstallation. scripts/packaging/debian/postrm has the same test.
     """
     if file.parent != Path(FIREWALLD, "services"):
         return False

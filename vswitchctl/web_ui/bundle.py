@@ -1,8 +1,8 @@
 """Build the web UI from its TypeScript source with npm and esbuild.
 
-The repository does not contain the built files. `setup.py`, `scripts/page` and `vswitchctl ui --build` all
+The built files are not committed. `setup.py`, `scripts/build-web-ui` and `vswitchctl ui --build`
 use this module to build them. The module imports only the standard library, because `setup.py` and
-`scripts/page` run before vswitchctl is installed.
+`scripts/build-web-ui` run before vswitchctl is installed.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from tests.support.installed.checkout import CHECKOUT, NotPreparedError, native_
 
 SOURCES = (
     *("vswitchctl", "openflow_apps", "topologies", "pyproject.toml", "setup.py", "README.md", "LICENSE"),
-    *("requirements.txt", "requirements-build.txt", "scripts/package", "scripts/man-pages"),
-    *("scripts/debian", "scripts/debian-root", "docs", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"),
-    *("scripts/build-manual", "scripts/manual_site", "scripts/revision"),
+    *("requirements.txt", "requirements-build.txt", "scripts/package", "scripts/packaging", "scripts/lib"),
+    *("scripts/build-manual", "scripts/manual_site"),
+    *("docs", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"),
 )
 """The files and directories from which scripts/package builds the package."""
 

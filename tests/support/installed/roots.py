@@ -124,7 +124,7 @@ def _bare_root_path(release: int) -> Path:
 
 
 def _run_debian_root(command: str, stdout: int | None = None) -> subprocess.CompletedProcess[str]:
-    """Call a function of scripts/debian-root."""
-    script = f". scripts/debian-root; choose_cache; {command}"
+    """Call a function of scripts/lib/debian-root.sh."""
+    script = f". scripts/lib/debian-root.sh; choose_cache; {command}"
     argv = ["bash", "-euo", "pipefail", "-c", script, "debian-root"]
     return subprocess.run(argv, cwd=CHECKOUT, stdout=stdout, text=True, check=True)

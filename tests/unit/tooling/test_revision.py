@@ -1,4 +1,4 @@
-"""scripts/revision gives a package a version that dpkg sorts in the order of the commits."""
+"""scripts/packaging/revision gives a package a version that dpkg sorts in the order of the commits."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from tests.support.paths import ROOT
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     directory = tmp_path / "checkout"
-    (directory / "scripts").mkdir(parents=True)
-    shutil.copy(ROOT / "scripts/revision", directory / "scripts")
+    (directory / "scripts/packaging").mkdir(parents=True)
+    shutil.copy(ROOT / "scripts/packaging/revision", directory / "scripts/packaging")
     git(directory, "init")
     commit_all(directory)
     return directory
 
 
 def call(checkout: Path, *options: str) -> subprocess.CompletedProcess[str]:
-    command = [checkout / "scripts/revision", *options]
+    command = [checkout / "scripts/packaging/revision", *options]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
@@ -65,7 +65,9 @@ def test_commits_sort_by_their_history_whatever_their_dates(
 def test_a_changed_checkout_sorts_between_its_commit_and_the_next(checkout: Path, change: str) -> None:
     before = version_of(checkout)
     (checkout / "docs").mkdir()
-    with (checkout / ("scripts/revision" if change == "edited" else "docs/notes")).open("a") as file:
+    with (checkout / ("scripts/packaging/revision" if change == "edited" else "docs/notes")).open(
+        "a"
+    ) as file:
         file.write("\n")
     if change == "ignored by the user":
         (checkout / "ignored").write_text("notes\nignored\n")

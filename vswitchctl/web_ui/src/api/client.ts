@@ -1,4 +1,4 @@
-/** The typed client of the REST API. `scripts/page --check` generates the types from the OpenAPI document. */
+/** The typed client of the REST API. `scripts/build-web-ui --check` generates its types from OpenAPI. */
 
 import { signal } from "@preact/signals";
 import createClient from "openapi-fetch";

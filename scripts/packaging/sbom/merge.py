@@ -1,4 +1,4 @@
-"""Merge the CycloneDX lists of cyclonedx-py and npm into one for a package. scripts/sbom/write runs this."""
+"""Merge the CycloneDX lists of cyclonedx-py and npm into one for a package. The script `write` runs this."""
 
 from __future__ import annotations
 
