@@ -1,27 +1,24 @@
-"""One rule changed among 200, with 100, 1,000 and 10,000 ports in ten networks: until the barrier, read back.
+"""Measure the change of one rule among 200, with 100, 1,000 and 10,000 ports in ten networks.
 
-change   PUT of the one ACL whose last rule has another port, to the answer that the host matches. In it: the
-         check against the topology, its transaction in the intent database, the compile of what it concerns,
-         one bundle of flow-mods with its barrier, and their reading back.
-insert   the same with a rule that comes before all others of the ACL, and goes again.
-node     one endpoint added by a PUT of it alone, with an address that is chosen, or removed: the mean.
-apply    the first change by a PUT of the whole topology, which has to be read and compared whole.
-file     the same change made in the topology's file, and `vswitchctl apply FILE --yes` to its end.
-first    the whole topology applied to an empty host (first_apply_s).
-servers  of `first` and `change`, the processor time of ovsdb-server and ovs-vswitchd; daemon: ours.
-floor    of `change`: that of the servers, and a request for an empty list.
-command  a new Python that imports the library of the command line, and does nothing.
-kept_kb  what the memory of the daemon grows by for each change, once it has made as many before.
-ask      the API's answer to a small question, which every change takes anyhow.
-ofctl    ovs-ofctl adds one flow in a bundle: the peer of a change where OVN is not installed.
-yaml     a new Python reads the topology's file with libyaml: that of `file`.
-ovn      the same rule changed in OVN, where that is installed: as ACLs of a port group, one for each version
-         of IP, in one call of ovn-nbctl(8) that waits until the host has made flows of it (--wait=hv).
-         ovn_ask_ms is what a call takes that changes nothing. ovn_restart_s: ovn-controller started anew,
-         until it has read back and compared its ovn_flows.
+change   A PUT of one ACL whose last rule has another port, until the reply says that the host matches. This
+         includes the validation, the transaction, the compiler, one bundle of flows, and reading them back.
+insert   The same for a rule that is inserted before all others of the ACL, and removed again.
+node     The mean time to add or remove one endpoint with an automatic address.
+apply    The first change as a PUT of the whole topology, which the daemon must read and compare.
+file     The same change in the topology file, until `vswitchctl apply FILE --yes` ends.
+first    Applying the whole topology to an empty host (first_apply_s).
+servers  The CPU time of ovsdb-server and ovs-vswitchd in `first` and `change`. `daemon` is that of ours.
+floor    The CPU time of the servers in `change`, plus a request for an empty list.
+command  Starting a Python that only imports the library of the command line.
+kept_kb  The growth of the daemon's memory for each change, after as many changes to warm up.
+ask      A small request to the API, which is the least that any change takes.
+ofctl    ovs-ofctl adds one flow in a bundle. This is the peer of `change` if OVN is not installed.
+yaml     A new Python reads the topology file with libyaml. This is the peer of `file`.
+ovn      If OVN is installed, one `ovn-nbctl --wait=hv` changes the same rule, which is an ACL of a port
+         group for each IP version. ovn_ask_ms is a call that changes nothing, and ovn_restart_s is the time
+         until a restarted ovn-controller has read back and compared its flows (ovn_flows).
 
-Which flows change says ovs-ofctl, in a round of its own: none but the rule's. The last line is one JSON
-object.
+In a separate round, ovs-ofctl checks that only the rule's flows change. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -60,7 +57,7 @@ from vswitchctl.model.views.topology import TopologyDocument
 SIZES = (100, 1000, 10_000)
 SECONDS = 600.0
 OVN_PORTS = 1000
-"""More than so many take OVN minutes to begin with."""
+"""With more ports, OVN needs minutes to start."""
 
 ACL = "acl3"
 FOREIGN = f"cookie={END:#x},table=253,actions=drop"
@@ -68,7 +65,7 @@ READ_YAML = "import sys, yaml; yaml.load(open(sys.argv[1]), yaml.CSafeLoader)"
 
 
 def change(port: int, *before: dict[str, Any]) -> PolicyChange:
-    """before: rules that come before all others."""
+    """Return a change of the last rule's port, which also puts the rules `before` at the start."""
     found = [*before, *rules(3, port)]
     return PolicyChange("acls", ACL, tuple(map(Rule.model_validate, found)))
 
@@ -131,7 +128,7 @@ class Bench:
             sys.exit(f"bench/acl: vswitchctl apply: {called.stdout}{called.stderr}")
 
     def kept_kb(self, changes: int) -> float:
-        """KB of the daemon for each change."""
+        """Return by how many KB the daemon grows for each change."""
         before = 0
         for _ in range(2):
             before = resident_kb(self.site.daemon)
@@ -140,11 +137,11 @@ class Bench:
         return (resident_kb(self.site.daemon) - before) / changes
 
     def ofctl(self) -> None:
-        """A flow of a table that is not ours, the same one each time."""
+        """Add the same flow again, in a table that the daemon does not use."""
         self.site.switch.run("ovs-ofctl", "-O", "OpenFlow14", "--bundle", "add-flow", BRIDGE, FOREIGN)
 
     def spent(self) -> tuple[float, float]:
-        """Processor seconds so far: of the daemon, and of ovsdb-server and ovs-vswitchd."""
+        """Return the CPU seconds of the daemon, and those of ovsdb-server and ovs-vswitchd."""
         return cpu_seconds(self.site.daemon), cpu_seconds(*self.site.servers)
 
     def start_command(self) -> None:
@@ -163,7 +160,7 @@ class Bench:
         self.site.client.hosts()
 
     def flow_mods(self, work: Callable[[], None], rule: int) -> int:
-        """How many flows change meanwhile; exits where one is not of this rule."""
+        """Count the flows that `work` changes, and exit if one does not belong to the rule."""
         with watched(BRIDGE, self.site.switch.environment) as told:
             work()
         mine = {flow.cookie for flow in self.site.client.list("/flows", FlowView, acl=ACL, rule=rule)}
@@ -175,7 +172,7 @@ class Bench:
 
 
 def timed(work: Callable[[], object], rounds: int, before: Callable[[], object] = lambda: None) -> float:
-    """Median milliseconds of `work`; the first round is not counted."""
+    """Return the median milliseconds of `work`, after one round that warms up."""
     times = []
     for _ in range(rounds + 1):
         before()

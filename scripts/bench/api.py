@@ -1,18 +1,17 @@
-"""The REST API over 100,000 flows in the switch: queries beside `ovs-ofctl dump-flows | grep`; small reads.
+"""Measure the REST API while the switch has 100,000 flows, beside `ovs-ofctl dump-flows` and grep.
 
-query      GET /flows of one rule of an ACL: the switch is read, and each flow looked at.
-match      GET /flows of one table that would match an address.
-ofctl      ovs-ofctl dump-flows, and grep for the same rule's cookie.
-parallel   a hundred such queries at once, and how often the switch was read for them.
-stream     every flow as NDJSON, and what the daemon's memory grew by meanwhile.
-small      GET /tenants and of one ACL, in turn, while the whole topology is applied again and again
-           with another rule; and the same while nothing else goes on, and while all flows are read again and
-           again as NDJSON, with structured values, and from /stats.
+query      GET /flows for one rule of an ACL, which reads the switch and examines each flow.
+match      GET /flows for the flows of one table that would match an address.
+ofctl      `ovs-ofctl dump-flows`, and grep for the cookie of the same rule.
+parallel   A hundred such queries at once, and how often the daemon read the switch for them.
+stream     Reading all flows as NDJSON, and the growth of the daemon's memory during that.
+small      GET /tenants and GET of one ACL in turn, while the whole topology is applied repeatedly with a
+           changed rule. They are also timed on an idle daemon, and while another client reads all flows
+           as NDJSON, with structured values, or from /stats.
+rss_mb     The daemon's peak memory. rss_empty_mb is its memory without a topology.
 
-rss_mb     the most memory that the daemon had in all of this; rss_empty_mb: before it had a topology.
-
-The daemon is a process of its own, and so is the client of small reads. Times are medians of rounds taken
-in turn, but for small_read_p99_ms. The last line is one JSON object.
+The daemon and the client of the small reads are separate processes. Except for small_read_p99_ms, the times
+are medians of alternating rounds. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ def query(http: httpx.Client) -> None:
 
 
 def parallel(socket: Path, count: int) -> float:
-    """Milliseconds until all have their answers."""
+    """Return the milliseconds until `count` concurrent queries have their replies."""
     with connected(socket) as http, ThreadPoolExecutor(PARALLEL) as pool:
         began = time.perf_counter()
         list(pool.map(lambda _: query(http), range(count)))
@@ -78,7 +77,7 @@ def parallel(socket: Path, count: int) -> float:
 
 
 def small_reads(socket: Path, count: int) -> list[float]:
-    """Milliseconds of each."""
+    """Return the milliseconds of each small read."""
     found = []
     with connected(socket) as http:
         for number in range(count):
@@ -95,7 +94,7 @@ class Bench:
 
     @cached_property
     def _mark(self) -> str:
-        """How ovs-ofctl writes the cookie of the rule."""
+        """Return the rule's cookie as ovs-ofctl prints it."""
         flow = json.loads(get(self._http, "/flows", acl="acl3", rule=str(RULE), fields="cookie"))[0]
         return f"cookie={int(flow['cookie'], 16):#x}"
 
@@ -126,7 +125,7 @@ class Bench:
 
 
 def timed(works: dict[str, Callable[[], object]], rounds: int) -> dict[str, float]:
-    """Median milliseconds, the works taken in turn; a first round is not counted."""
+    """Run the functions in turn, and return their median milliseconds without the first round."""
     times: dict[str, list[float]] = {name: [] for name in works}
     for _ in range(rounds + 1):
         for name, work in works.items():
@@ -217,7 +216,7 @@ def _apply(running: Site, topology: Topology) -> None:
 def _while_applying(
     running: Site, topology: Topology, clients: ProcessPoolExecutor, reads: int
 ) -> tuple[list[float], int]:
-    """Times of small reads, and how many applies were done meanwhile."""
+    """Return the times of small reads, and the number of applies that ended during them."""
     ended = threading.Event()
     done = 0
 
@@ -243,7 +242,7 @@ def _while_applying(
 def _while_reading(
     running: Site, url: str, clients: ProcessPoolExecutor, reads: int
 ) -> tuple[list[float], float]:
-    """Times of small reads, and the seconds of the last reading of all flows meanwhile."""
+    """Return the times of small reads, and the seconds of the last concurrent read of all flows."""
     with connected(running.socket) as http:
         times = None
         while times is None or not times.done():
@@ -257,7 +256,7 @@ def _while_reading(
 
 
 def rules_of(topology: Topology, port: int) -> tuple[Rule, ...]:
-    """The ACL with another port in its last rule."""
+    """Return the rules of the ACL, with another port in the last one."""
     return (*topology.acls["acl3"][:-1], Rule.model_validate(rules(3, port)[-1]))
 
 

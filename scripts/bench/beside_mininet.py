@@ -1,10 +1,10 @@
-"""A tree of 21 bridges and 64 hosts: our `apply` and `destroy` beside Debian's Mininet.
+"""Compare `apply` and `destroy` with Debian's Mininet, on a tree of 21 bridges and 64 hosts.
 
 Both sides use the same Open vSwitch with the userspace datapath, veth links, and one running controller that
 installs no flows. They take turns, with plain links and with a rate on all links. Both are timed as whole
-processes, and until the same witness says so. build: every port has its number. remove: no device, namespace
-or bridge is left. Our daemon is already running, and is paused during Mininet's turn, so that it costs
-Mininet nothing. Outside the times, each turn checks that all links have their rate.
+processes. A build ends when every port has its number, and a removal when no device, namespace or bridge is
+left. Our daemon is already running, and is paused during Mininet's turn, so that it costs Mininet nothing.
+Outside the times, each turn checks that all links have their rate.
 
 The last line is one JSON object with the medians. A ratio is the median of the ratios within a round, and is
 below 1 if we are faster.

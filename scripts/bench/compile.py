@@ -1,12 +1,11 @@
-"""A full compile of 10,000 ports in ten networks with 200 ACL rules: flows per second, and memory.
+"""Measure the speed and the memory of compiling 10,000 ports in ten networks with 200 ACL rules.
 
-From a topology as the intent database gives it to the flows as bytes, in a compiler that has seen nothing
-before. Devices and Open vSwitch have no part in it: ports have made-up numbers.
+A compiler with empty caches turns a stored topology into encoded flows. The ports have invented numbers, so
+the benchmark needs no devices and no Open vSwitch.
 
-flows_per_s      by the clock; flows_per_cpu_s: by the process's own time, which others on the machine do not
-                 change. rss_mb: the most that the process had, with the topology; rss_before_mb: with that
-                 alone.
-floor            each flow's bytes copied into a new dictionary: what making them costs Python anyhow.
+flows_per_s  The rate in elapsed time. flows_per_cpu_s uses the CPU time, which other programs do not change.
+rss_mb       The peak memory of the process. rss_before_mb is its memory with only the topology.
+floor        The time that Python needs just to copy the bytes of each flow into a new dictionary.
 
 The last line is one JSON object.
 """
@@ -34,12 +33,12 @@ from vswitchctl.pipeline.app import load_apps
 
 
 def rss_mb() -> float:
-    """The most so far; getrusage(2) counts in KiB."""
+    """Return the peak memory so far, which getrusage(2) counts in KiB."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
 def timed(work: Callable[[], FlowTable]) -> tuple[float, float, int]:
-    """(seconds by the clock, seconds of this process, flows)."""
+    """Return the elapsed seconds, the CPU seconds and the number of flows."""
     gc.collect()
     began = time.perf_counter()
     own = time.process_time()

@@ -1,19 +1,19 @@
 #!/usr/bin/env python3
-"""The connections of a port carried from one Open vSwitch to another, by tables of 10, 1,000 and 10,000.
+"""Measure the transfer of a port's 10, 1,000 or 10,000 connections from one Open vSwitch to another.
 
-Two private instances (userspace datapath). Three quarters of the connections are TCP, and half are IPv6. In
-each round the zone is carried whole, then 1% of the connections end and as many are new, and that is carried.
+Both switches are private and use the userspace datapath. Three quarters of the connections are TCP, and half
+are IPv6. Each round transfers the whole zone, replaces 1% of its connections, and transfers that difference.
 
-full_ms     until all are there: read_ms at the source, document_ms to what is sent and back to connections,
-            inject_ms until the other switch has taken them, verify_ms until they are read back and compared
-last_ms     of the change, which happens while a machine stands still: read, compared, and taken by the other
-            switch. last_verify_ms is what reading it back takes, when the machine runs again
+full_ms  The whole transfer, which reads the source (read_ms), encodes and decodes the message (document_ms),
+         writes to the other switch (inject_ms), and reads back and compares (verify_ms).
+last_ms  Reading, comparing and writing the difference, for which a VM would be paused. It is read back
+         after the VM has resumed (last_verify_ms).
 
-full_cpu_ms, last_cpu_ms are the processor's time in the same, of this process and of ovs-vswitchd's main
-threads: about what it takes on a machine that does nothing else. full_ovs_ms, last_ovs_ms are the part of
-ovs-vswitchd, which nothing of ours can change; the ratios are to it.
+full_cpu_ms and last_cpu_ms are the CPU time of this process and of the main threads of ovs-vswitchd, which is
+about the elapsed time on an idle machine. full_ovs_ms and last_ovs_ms are the part of ovs-vswitchd. Our code
+cannot reduce that part, so the ratios compare with it.
 
-Medians. The last line is one JSON object.
+The figures are medians. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def connection(number: int) -> Connection:
 
 
 class Clock:
-    """Milliseconds by name. pids: processes whose main thread's time on a processor counts, besides ours."""
+    """Records milliseconds by name. The CPU time includes the main threads of the processes `pids`."""
 
     def __init__(self, pids: Sequence[int]) -> None:
         self.times: dict[str, float] = {}
@@ -62,13 +62,13 @@ class Clock:
         self._since = time.perf_counter()
 
     def cpu(self, name: str) -> dict[str, float]:
-        """Milliseconds, until now."""
+        """Return the milliseconds of CPU time so far."""
         own = time.process_time_ns() - self._began[0]
         ovs = self._ovs() - self._began[1]
         return {f"{name}_cpu_ms": (own + ovs) / 1e6, f"{name}_ovs_ms": ovs / 1e6}
 
     def _ovs(self) -> int:
-        """Nanoseconds: schedstat's first number, Documentation/scheduler/sched-stats.rst."""
+        """Return nanoseconds from schedstat (Documentation/scheduler/sched-stats.rst in Linux)."""
         return sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid in self._pids)
 
     def lap(self, name: str) -> None:
@@ -78,7 +78,7 @@ class Clock:
 
 
 def over(leaving: Leaving) -> TransferredConnections:
-    """As one daemon says it, and the other reads it."""
+    """Encode and decode the connections, as the two daemons do."""
     found = Leaving.model_validate_json(leaving.model_dump_json())
     return select_transferable(found.lines, found.gone)
 
@@ -86,7 +86,7 @@ def over(leaving: Leaving) -> TransferredConnections:
 def carried(
     here: Conntrack, there: Conntrack, pids: Sequence[int], zone: int, count: int
 ) -> dict[str, float]:
-    """One round, in a zone that is empty at both ends."""
+    """Measure one round, in a zone that is empty on both switches."""
     here.inject(zone, map(connection, range(count)))
     clock = Clock(pids)
     before = here.read(zone)

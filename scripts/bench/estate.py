@@ -1,4 +1,4 @@
-"""What the benches of policy are about: one bridge, ten networks, groups, and 200 rules in ten ACLs."""
+"""The topology of the policy benchmarks, with one bridge, ten networks, groups, and 200 rules in ten ACLs."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from vswitchctl.model.topology import Topology
 NAME = "estate"
 NETWORKS = 10
 RULES = 20
-"""Networks, each of its own tenant with an ACL of its own; and rules of each ACL."""
+"""The number of networks, each with its own tenant and ACL, and the number of rules in each ACL."""
 
 GROUP = 20
-"""Members of a group, of which each network has one; its other group is of as many subnets."""
+"""Each network has a group with this many endpoints, and another with this many subnets."""
 
 
 def estate(ports: int) -> Topology:
-    """`ports` endpoints, equally many in each network; each has the ACL of its network."""
+    """Return a topology whose endpoints are spread over the networks, and have their network's ACL."""
     return Topology.model_validate(document(ports))
 
 
 def document(ports: int) -> dict[str, Any]:
-    """The same, as a topology file has it."""
+    """Return the same topology in the syntax of the file."""
     nodes: dict[str, Any] = {BRIDGE: {"kind": "bridge", "datapath": "netdev"}}
     links = []
     for number in range(ports):
@@ -55,7 +55,7 @@ def document(ports: int) -> dict[str, Any]:
 
 
 def file_text(document: dict[str, Any]) -> str:
-    """YAML with a line for each node, link and rule."""
+    """Return YAML that has a line for each node, link and rule."""
     lines = [f"name: {document['name']}"]
     for key, parts in document.items():
         if isinstance(parts, dict):
@@ -71,14 +71,14 @@ def file_text(document: dict[str, Any]) -> str:
 
 
 def groups(network: int, ports: int) -> list[tuple[str, dict[str, Any]]]:
-    """Endpoints, and subnets."""
+    """Return a network's group of endpoints and its group of subnets."""
     members = [f"n{number}:eth0" for number in range(network, ports, NETWORKS)][:GROUP]
     subnets = [f"192.168.{n}.0/28" for n in range(GROUP)]
     return [(f"servers{network}", {"members": members}), (f"offices{network}", {"addresses": subnets})]
 
 
 def rules(network: int, port: int = 8000) -> list[dict[str, Any]]:
-    """20 rules of all kinds. port: of the last one, which is the one that changes."""
+    """Return 20 rules of all kinds. The last one has `port`, which the benchmarks change."""
     peers: list[Any] = [
         {"group": f"servers{network}"},
         {"group": f"offices{network}"},

@@ -1,16 +1,15 @@
-"""100,000 flows of ten shapes: programmed and compared by vswitchctl, beside ovs-ofctl doing the same.
+"""Install and compare 100,000 flows of ten shapes, with vswitchctl and with ovs-ofctl.
 
-One private Open vSwitch (datapath dummy, no devices) in a temporary directory. In alternating rounds, each
-starting from an emptied bridge:
+A private Open vSwitch uses the dummy datapath. The two programs take turns, and start from an empty bridge.
 
-program   ours: from the compiled flow table to the reply to the barrier. ovs-ofctl: `--bundle add-flows`.
-resync    ours: read back every flow and compare with the flow table. ovs-ofctl: `diff-flows`.
-switch    of ours, the processor time of ovs-vswitchd, which no controller can do without.
-listing   the same flows listed in portions, with the pauses in which the switch forwards, and not looked at.
+program   The time from the compiled table until the reply to the barrier. The peer is `--bundle add-flows`.
+resync    Reading back every flow and comparing it with the table. The peer is `diff-flows`.
+switch    The CPU time of ovs-vswitchd in our turn, which no controller can avoid.
+listing   Reading the flows in portions without examining them, with the pauses in which the switch forwards.
 
-ovs-ofctl's time includes its start and connecting, which `ofctl_start_s` tells, and parsing its text file.
-Ours does not include connecting: the daemon keeps its session. The last line is one JSON object; a ratio
-below 1 means that we are faster.
+The time of ovs-ofctl includes parsing its file, and starting and connecting (ofctl_start_s). Ours leaves out
+connecting, because the daemon keeps its session. The last line is one JSON object, in which a ratio below 1
+means that we are faster.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ from vswitchctl.pipeline.tables import Table
 from vswitchctl.reconcile.diff import diff
 
 NEW, ESTABLISHED, TRACKED = 1 << 0, 1 << 1, 1 << 5
-"""ct_state bits, ovs-fields(7)."""
+"""These bits of ct_state are defined in ovs-fields(7)."""
 
 CLASSIFY = Table(
     0,
@@ -72,7 +71,7 @@ L2_LOOKUP = Table(
     80, "l2_lookup", frozenset({"network", "dl_dst"}), frozenset({"out_port"}), next=frozenset({"output"})
 )
 OUTPUT = Table(120, "output", frozenset({"network", "out_port"}), frozenset({"output", "vlan_vid"}))
-"""Tables of its own: what is measured stays the same when the product's pipeline changes."""
+"""The benchmark has its own tables, so that a change of the product's pipeline does not affect it."""
 
 Shape = tuple[Template, int, Callable[[int], tuple[int, ...]]]
 """A template, its share of every 100 flows, and the values of the n-th flow after the cookie."""
@@ -177,7 +176,7 @@ def shapes() -> tuple[Shape, ...]:
 
 
 def compiled(count: int) -> FlowTable:
-    """A flow table of `count` flows with the cookies of 1,000 entities."""
+    """Return a table of `count` flows with the cookies of 1,000 entities."""
     marks = [cookie(Owner("bench", Section.INTERFACES.id(f"n{n}:eth0"))) for n in range(1000)]
     table: FlowTable = {}
     for template, share, values in shapes():
@@ -192,7 +191,7 @@ def timed(work: Callable[[], object]) -> float:
 
 
 class Bench:
-    """The two contestants on one bridge."""
+    """Runs our driver and ovs-ofctl on the same bridge."""
 
     def __init__(self, switch: Switch, driver: OpenFlowDriver, table: FlowTable, text: Path) -> None:
         self.switch = switch
@@ -239,7 +238,7 @@ class Bench:
         }
 
     def round(self, number: int) -> dict[str, float]:
-        """Both, in an order that alternates; whichever programmed, the other one's reading must agree."""
+        """Time both programs in alternating order, and let each check the flows of the other."""
         first, second = (self.ours, self.theirs) if number % 2 else (self.theirs, self.ours)
         figures = first()
         self.ofctl("diff-flows", BRIDGE, self.text)
@@ -261,7 +260,7 @@ def running() -> Iterator[tuple[Switch, OpenFlowDriver, Path]]:
 
 
 def memory() -> float:
-    """Our peak resident memory in MB; ru_maxrss counts kB, getrusage(2)."""
+    """Return our peak resident memory in MB, which getrusage(2) counts in KiB."""
     return round(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024, 1)
 
 

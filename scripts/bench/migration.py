@@ -1,27 +1,27 @@
 #!/usr/bin/env python3
-"""Live migration under traffic: with vswitchctl, and with a usual setup of Open vSwitch.
+"""Compare a live migration under traffic with vswitchctl and with a usual setup of Open vSwitch.
 
-Two hypervisors with libvirt and QEMU, and a third host with the guest's peer, all on this machine: a lab (see
-vswitchctl lab). In each round the same guest moves three times, by virsh migrate --live:
+A lab has two hypervisors with libvirt and QEMU, and a third host with the VM's peer. In each round,
+`virsh migrate --live` moves the same VM in three setups:
 
-plain      bridges that learn, VXLAN between them, a stateful ACL by hand
-ours       vswitchctl
-bare       vswitchctl, but what came of connections is taken away again when the guest resumes
+plain  Learning bridges with VXLAN and a hand-written stateful ACL.
+ours   vswitchctl.
+bare   vswitchctl, but the transferred connections are deleted when the VM resumes.
 
-The peer pings it every millisecond, and sends to it by four connections that the guest has opened and is
-silent on. Three more are translated (NAT). OVN is not compared: nothing here installs it.
-With --others the topology has so many VMs more, on all three hosts, that are not started.
+The peer pings the VM every millisecond, and sends on four connections that the VM has opened and leaves idle.
+Three further connections use NAT. OVN is not compared. The option --others declares further VMs on all three
+hosts, which do not run.
 
-gap_added_ms          from the last packet that the guest got at one host to the first at the other, by when
-                      they were sent, less the time that it stood still in between, by QEMU's own clock
-gap_vs_plain_ovs      the same, as a part of what it is with plain Open vSwitch
-redirected_ms         after it had stopped, until what is sent goes to the other host
-control_cpu_ms        processor time of all three hosts' daemons and databases while it stands still
-duplicates            packets that came twice
-connections_*         of all rounds; translated_* those by NAT
-switch_phase_ms_10000 to carry what changed of 10,000 connections while it stands still: bench/conntrack
+gap_added_ms           The time between sending the last packet that reached the VM on one host and the first
+                       that reached it on the other, minus the VM's pause on QEMU's clock.
+gap_vs_plain_ovs       The ratio of that time to the same with plain Open vSwitch.
+redirected_ms          The time from the start of the pause until packets go to the other host.
+control_cpu_ms         The CPU time of the daemons and databases of all hosts during the pause.
+duplicates             The number of packets that arrived twice.
+connections_*          The connections of all rounds. translated_* counts those with NAT.
+switch_phase_ms_10000  The time to transfer the last changes of 10,000 connections, from conntrack.py.
 
-Medians. The last line is one JSON object; with --table there is a table for people in its place.
+The times are medians. The last line is one JSON object, unless --table prints a table instead.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ HOSTS = ("hv1", "hv2")
 
 
 def declare_others(lab: GuestLab, count: int) -> None:
-    """Apply the topology with so many VMs more, in a network of their own."""
+    """Apply the topology with `count` further VMs in a separate network."""
     document = yaml.safe_load(lab.file.read_text())
     document["networks"]["others"] = {"tenant": "red", "subnets": ["10.64.0.0/16"]}
     for number in range(count):
@@ -71,7 +71,7 @@ def declare_others(lab: GuestLab, count: int) -> None:
 
 
 def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence[Move]]:
-    """By way."""
+    """Run the migrations, and return them by the name of their setup."""
     lab = GuestLab(HERE / "migration.yaml")
     found: dict[str, list[Move]] = {name: [] for name in WAYS}
     with screen.status("two hypervisors and a third host start") as status:
@@ -135,7 +135,7 @@ def _connections(moves: Sequence[Move], kinds: Sequence[str]) -> tuple[int, int]
 
 
 def table(found: Mapping[str, Sequence[Move]]) -> Table:
-    """For people."""
+    """Return the results as a table for the terminal."""
     columns = {
         "plain": "plain Open vSwitch",
         "ours": "vswitchctl",
@@ -151,7 +151,7 @@ def table(found: Mapping[str, Sequence[Move]]) -> Table:
 
 
 def figures(found: Mapping[str, Sequence[Move]]) -> dict[str, float]:
-    """For programs."""
+    """Return the results as figures for the JSON output."""
     added = {name: median(one.added for one in moves) for name, moves in found.items()}
     survived, total = _connections(found["ours"], KINDS)
     translated, all_translated = _connections(found["ours"], TRANSLATED)
@@ -175,7 +175,7 @@ def figures(found: Mapping[str, Sequence[Move]]) -> dict[str, float]:
 
 
 def switch_phase() -> float:
-    """Of bench/conntrack."""
+    """Return the milliseconds that the benchmark `conntrack` measures for a VM's pause."""
     argv = [sys.executable, str(HERE / "conntrack.py"), "--rounds", "3"]
     done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True)
     return float(json.loads(done.stdout.splitlines()[-1])["figures"]["last_ms_10000"])

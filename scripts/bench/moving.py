@@ -1,4 +1,4 @@
-"""Guests that move under traffic, and what their peers and QEMU say of it."""
+"""Migrates VMs under traffic, and collects the observations of their peers and of QEMU."""
 
 from __future__ import annotations
 
@@ -29,20 +29,21 @@ HERE = Path(__file__).parent
 PEER = "hv3"
 ADDRESS = "10.1.0.10"
 PROBE_MS = 1.0
-"""Between two pings: less cannot be told from nothing."""
+"""The interval of the pings, which is the shortest gap that can be measured."""
 
 CONTROL = frozenset({"python", "vswitchctl", "ovsdb-server"})
-"""Names of a host's daemon and databases."""
+"""The process names of a host's daemon and databases."""
 
 PATIENCE = 30.0
-"""Seconds that anything which has to happen may take."""
+"""The timeout in seconds for anything that must happen."""
 
 
 class Way(NamedTuple):
-    """How a guest is plugged in.
+    """The way in which a VM is connected.
 
-    peer: the namespace that it talks to. bridge: of Open vSwitch, that libvirt plugs it into; '' where
-    vswitchctl does. carried: what came of its connections stays. translated: it has some by NAT, too.
+    `peer` is the namespace that talks to the VM. libvirt plugs the VM into `bridge`, which is empty if
+    vswitchctl plugs it. With `carried`, the transferred connections are kept, and with `translated`, the VM
+    also has connections through NAT.
     """
 
     domain: str
@@ -55,12 +56,16 @@ class Way(NamedTuple):
 
 @dataclass(frozen=True)
 class Move:
-    """One migration. Milliseconds, by when packets to the guest were sent.
+    """The results of one migration. Times are in milliseconds, and a packet counts when it was sent.
 
-    copying: until it stood still. pause: from QEMU's STOP here to its RESUME there. gap: from the last packet
-    that it got here to the first that it got there. redirected: from its STOP to the latter. lost: packets
-    without an answer, of all. duplicates: answers that came again. survived: connections, by kind.
-    control: processor time that the daemons and databases of all hosts took during the pause.
+    copying     The time until the VM paused.
+    pause       The time from QEMU's STOP on the source until its RESUME on the destination.
+    gap         The time from the VM's last packet on the source until its first on the destination.
+    redirected  The time from STOP until that first packet.
+    lost        The packets that got no reply.
+    duplicates  The replies that arrived more than once.
+    survived    The kinds of connection that still work.
+    control     The CPU time of the daemons and databases of all hosts during the pause.
     """
 
     copying: float
@@ -75,14 +80,14 @@ class Move:
 
     @property
     def added(self) -> float:
-        """What the network adds to the pause. What is sent while a guest stands still may wait for it."""
+        """Return what the network adds to the pause. A packet may wait for a paused VM."""
         return max(0.0, self.gap - self.pause)
 
 
 class Pauses:
-    """When QEMU stops and resumes guests, by its own clock.
+    """Records when QEMU stops and resumes VMs, on its own clock.
 
-    forgetful: where one resumes, the switch forgets all connections at once.
+    With `forgetful`, a host's switch forgets all connections as soon as a VM resumes there.
     """
 
     def __init__(self, lab: GuestLab, hosts: Sequence[str]) -> None:
@@ -113,15 +118,15 @@ class Pauses:
 
     @property
     def control(self) -> float:
-        """Processor seconds of all hosts' daemons and databases during the last pause."""
+        """Return the CPU seconds of all hosts' daemons and databases during the last pause."""
         return self._spent["RESUME"] - self._spent["STOP"]
 
     def forget(self, host: str) -> None:
-        """Let the switch there know no connection any more."""
+        """Delete all connections from a host's switch."""
         self._switches[host]("dpctl/flush-conntrack")
 
     def wait(self, host: str, event: str, since: float) -> float:
-        """The time of the event that came after `since`."""
+        """Wait for an event that is later than `since`, and return its time."""
         with self._changed:
             if not self._changed.wait_for(lambda: self._seen.get((host, event), 0) > since, PATIENCE):
                 sys.exit(f"bench/migration: QEMU on {host} did not tell of {event}")
@@ -137,7 +142,7 @@ class Pauses:
 
 @contextmanager
 def at_peer(lab: GuestLab, namespace: str, program: str, *arguments: str) -> Iterator[subprocess.Popen[str]]:
-    """A program of ours that runs there, and has said that it is ready."""
+    """Run a program of this folder in a namespace, and yield it when it is ready."""
     argv = ("ip", "netns", "exec", namespace, sys.executable, str(HERE / program), *arguments)
     with lab.process(PEER, *argv) as process:
         try:
@@ -152,13 +157,13 @@ def at_peer(lab: GuestLab, namespace: str, program: str, *arguments: str) -> Ite
 OPENINGS = 3
 KINDS = ("tcp4", "tcp6", "udp4", "udp6")
 TRANSLATED = ("floating", "source", "forward")
-"""By NAT: from the floating address, from the router's, and by the port forward."""
+"""The connections through a floating IP, source NAT and a port forward."""
 
 
 class Connections:
-    """Four that a guest has opened and is silent on, while its peer sends to it: TCP and UDP, IPv4 and IPv6.
+    """TCP and UDP connections over IPv4 and IPv6, which a VM opens and on which only its peer sends.
 
-    Of UDP its syslogd has one each, whose socket takes what comes and leaves it there.
+    The UDP sockets belong to the VM's syslogd, which leaves the received packets unread.
     """
 
     OPEN = (
@@ -197,7 +202,7 @@ usleep 100000
         self.kinds = (*KINDS, *(TRANSLATED if translated else ()))
 
     def open(self, host: str) -> None:
-        """Again where one was lost: a port that is just being made may begin with an empty conntrack zone."""
+        """Open the connections, and retry lost ones, because a new port's conntrack zone may be flushed."""
         for _ in range(OPENINGS):
             with closing(self._lab.console(host, self._domain)) as console:
                 console.run(self.OPEN)
@@ -209,7 +214,7 @@ usleep 100000
         sys.exit(f"bench/migration: of its connections, {self._domain} opened only {alive}")
 
     def alive(self, host: str, seconds: float) -> list[str]:
-        """Those by which something comes, within that time."""
+        """Return the connections on which something arrives within this time."""
         end = time.monotonic() + seconds
         with closing(self._lab.console(host, self._domain)) as console:
             first = self._counts(console)
@@ -220,7 +225,7 @@ usleep 100000
                     return alive
 
     def _counts(self, console: Console) -> list[int]:
-        """Bytes that came by TCP; of UDP what waits, and what was dropped unread: proc(5)."""
+        """Return the received bytes of TCP, and the queued and dropped data of UDP. See proc(5)."""
         text = console.run(self.COUNT)[1]
         tcp4, tcp6, udp = text.split("\n", 2)
         found = [int(tcp4), int(tcp6), *map(_waiting, udp.split("=")[:2])]
@@ -237,7 +242,7 @@ def _waiting(sockets: str) -> int:
 
 
 def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> Move:
-    """Migrate its guest, and see what comes of it."""
+    """Migrate the VM of a setup, and measure the effect on its traffic."""
     connections = Connections(lab, way.domain, translated=way.translated)
     connections.open(source)
     with at_peer(lab, way.peer, "probes.py", ADDRESS) as probes:
@@ -245,10 +250,10 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
         began = time.time()
         lab.migrate(way.domain, source, target)
         if not way.carried:
-            pauses.forget(target)  # what came after it had resumed
+            pauses.forget(target)  # Some connections may have arrived after the VM resumed.
         stopped = pauses.wait(source, "STOP", began)
         resumed = pauses.wait(target, "RESUME", began)
-        # TCP asks again after at most as long again as it has heard nothing: RFC 6298 section 5.5.
+        # TCP doubles its timeout, so it retransmits within the length of the gap (RFC 6298, section 5.5).
         survived = tuple(connections.alive(target, 2 + 3 * (resumed - stopped)))
         probes.send_signal(signal.SIGTERM)
         said = json.loads(probes.stdout.read() if probes.stdout else "")

@@ -1,8 +1,7 @@
-"""In the namespace outside: a line every 200 ms by what others opened, and by one to a port forward.
+"""Send a line every 200 ms from outside the site, on accepted connections and through a port forward.
 
-outside.py ADDRESS PORT     where the port forward is. Serves TCP port 5000
-
-Prints 'ready' once it listens, and goes on until SIGTERM.
+The arguments are the address and the port of the forward. The program prints 'ready' when it listens on TCP
+port 5000, and runs until SIGTERM.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from vswitchctl.drivers.netlink.kernel import set_tx_checksum
 
 
 def forwarded(address: str, port: int) -> socket.socket:
-    """A connection into the site, perhaps on its way: see `sent`."""
+    """Start a connection into the site, without waiting until it is established."""
     opened = socket.socket()
     opened.setblocking(False)
     opened.connect_ex((address, port))
@@ -25,7 +24,7 @@ def forwarded(address: str, port: int) -> socket.socket:
 
 
 def sent(to: socket.socket) -> bool:
-    """Whether the connection is there or on its way; where it is stuck, the line waits."""
+    """Send a line if possible, and return whether the connection is open or still opening."""
     try:
         to.send(LINE)
     except BlockingIOError:
@@ -38,7 +37,7 @@ def sent(to: socket.socket) -> bool:
 
 def main(address: str, port: int) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as device:
-        set_tx_checksum(device.fileno(), "eth0", on=False)  # the userspace datapath does not make it good
+        set_tx_checksum(device.fileno(), "eth0", on=False)  # The userspace datapath adds no checksums.
     server = listener(socket.AF_INET, socket.SOCK_STREAM, 5000)
     into = forwarded(address, port)
     connections: list[socket.socket] = []

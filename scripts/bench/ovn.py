@@ -1,7 +1,7 @@
-"""OVN on a host of its own, for the benches to compare with where it is installed; nothing else needs it.
+"""Runs OVN on one host, so that the benchmarks can compare with it if it is installed.
 
-A private Open vSwitch, the northbound and southbound databases, ovn-northd and ovn-controller, as ovn-ctl(8)
-starts them but in one directory. Debian has it in ovn-central and ovn-host, which must not run for this.
+A private Open vSwitch, both databases, ovn-northd and ovn-controller start as with ovn-ctl(8), but in one
+directory. They come from Debian's packages ovn-central and ovn-host, whose own services must not run.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ SCHEMAS = {
     "sb": f"{SHARED}/ovn-sb.ovsschema",
 }
 SOCKETS = {"conf": "db.sock", "nb": "ovnnb_db.sock", "sb": "ovnsb_db.sock"}
-"""Where the commands look for them."""
+"""The names under which the commands look for the sockets of the databases."""
 
 SIDES = {"in": ("to-lport", "outport"), "out": ("from-lport", "inport")}
-"""A rule's direction as an ACL has it, and the field with the port that it is about."""
+"""OVN's name for each direction of a rule, and the field that holds the rule's port."""
 
 SECONDS = 300
 STOP_SECONDS = 10
 PER_CALL = 500
-"""Commands in one call of ovn-nbctl or ovs-vsctl: what execve(2) takes in arguments is bounded."""
+"""The most commands in one call of ovn-nbctl or ovs-vsctl, because execve(2) limits the arguments."""
 
 
 def version() -> str:
-    """'' where OVN is not installed, which is said on standard error."""
+    """Return the version of OVN. If it is not installed, say so on standard error and return ''."""
     if any(shutil.which(program) is None for program in PROGRAMS):
         print("OVN is not installed, so it is not compared: ovn-central, ovn-host", file=sys.stderr)
         return ""
@@ -50,10 +50,10 @@ def version() -> str:
 
 
 class Ovn:
-    """Runs from `start` to `stop`.
+    """An instance of OVN, which runs in the new `directory` from `start` until `stop`.
 
-    directory: where it runs, a new one. prefix: what puts a command there. dummy: devices are simulated, so
-    thousands of ports need none.
+    `prefix` is put before each command to run it on the right host. With `dummy`, Open vSwitch simulates the
+    devices, which allows thousands of ports.
     """
 
     def __init__(self, directory: Path, prefix: Sequence[str] = (), *, dummy: bool = False) -> None:
@@ -80,11 +80,11 @@ class Ovn:
         return done.stdout
 
     def vsctl(self, *commands: Sequence[str]) -> str:
-        """Of Open vSwitch, in one transaction; returns once ovs-vswitchd has done it."""
+        """Run commands of ovs-vsctl in one transaction, and wait until ovs-vswitchd has applied it."""
         return self.run("ovs-vsctl", *_joined(commands))
 
     def nbctl(self, *commands: Sequence[str], wait: bool = True) -> str:
-        """Of the northbound database, in one transaction; returns once the host has made flows of it."""
+        """Run commands of ovn-nbctl in one transaction. With `wait`, return when the host has the flows."""
         return self.run("ovn-nbctl", *(["--wait=hv"] if wait else []), *_joined(commands))
 
     def start(self) -> None:
@@ -144,13 +144,13 @@ class Ovn:
         self._start_controller()
 
     def _start_controller(self) -> None:
-        """Returns once it has made flows of all that is declared."""
-        # That of 23.03 dies at times when it first meets a switch; ovn-ctl has it started again, too.
+        """Start ovn-controller, and wait until it has installed all flows."""
+        # Version 23.03 sometimes crashes when it first connects to a switch, and ovn-ctl also restarts it.
         self.start_daemon("ovn-controller", "--monitor", "--pidfile", *self._tls_options)
         self.run("ovn-nbctl", "--no-leader-only", "--wait=hv", "sync")
 
     def restart(self) -> float:
-        """Seconds until a new ovn-controller has done its work, with the flows of the last one in place."""
+        """Restart ovn-controller with the flows in place, and return the seconds until it is in sync."""
         self._stop_controller()
         began = time.perf_counter()
         self._start_controller()
@@ -179,7 +179,7 @@ class Ovn:
             _end(daemon)
 
     def networks(self, count: int, ports: Iterable[tuple[str, str, str]]) -> None:
-        """So many logical switches, and ports that take turns in them: (name, MAC, IP addresses)."""
+        """Create logical switches, and spread ports over them, each with a name, a MAC and IP addresses."""
         commands: list[Sequence[str]] = [("ls-add", f"net{number}") for number in range(count)]
         for number, (name, mac, ip) in enumerate(ports):
             commands += [
@@ -191,7 +191,7 @@ class Ovn:
             self.nbctl(*commands[begin : begin + PER_CALL], wait=False)
 
     def plug(self, devices: Iterable[str]) -> None:
-        """Devices are ports of the bridge, each for the logical port of its name; returns once all work."""
+        """Add devices to the bridge as the logical ports of the same names, and wait until all work."""
         found = list(devices)
         commands = [
             ("add-port", BRIDGE, name, "--", "set", "Interface", name, f"external_ids:iface-id={name}")
@@ -208,7 +208,7 @@ class Ovn:
 def _end(daemon: subprocess.Popen[bytes]) -> None:
     if "--monitor" not in cast(
         "list[str]", daemon.args
-    ):  # it ends with what it watches, or leaves that behind
+    ):  # A monitor ends with its child, whereas killing it would leave the child behind.
         daemon.terminate()
     try:
         daemon.wait(STOP_SECONDS)
@@ -222,7 +222,7 @@ def _joined(commands: Iterable[Sequence[str]]) -> list[str]:
 
 
 class Estate:
-    """What `estate.py` makes, in OVN: endpoints, address sets, and ACLs of port groups."""
+    """The topology of `estate.py` in OVN, with address sets and the ACLs of port groups."""
 
     def __init__(self, ovn: Ovn, ports: int) -> None:
         self._ovn = ovn
@@ -233,7 +233,7 @@ class Estate:
         ovn.plug(names)
 
     def change(self, port: int) -> None:
-        """The last rule of a network's ACL is for another port."""
+        """Change the port in the last rule of a network's ACL."""
         last = rules(3, port)[-1]
         self._ovn.nbctl(
             *(
@@ -243,7 +243,7 @@ class Estate:
         )
 
     def ask(self) -> None:
-        """What a call of ovn-nbctl takes anyhow."""
+        """Call ovn-nbctl without changing anything."""
         self._ovn.run("ovn-nbctl", "get", "NB_Global", ".", "nb_cfg")
 
 
@@ -258,7 +258,7 @@ def _ips(number: int) -> str:
 
 
 def _policy(network: int, names: Sequence[str]) -> Iterator[Sequence[str]]:
-    """One network's port group, address sets and ACLs; what no rule allows is denied."""
+    """Yield the commands for a network's port group, address sets and ACLs, which deny by default."""
     members = names[network::NETWORKS]
     yield "pg-add", f"pg{network}", *members
     servers = [_ips(int(name[1:])).split() for name in members[:GROUP]]
@@ -274,7 +274,7 @@ def _policy(network: int, names: Sequence[str]) -> Iterator[Sequence[str]]:
         for version, match in _matches(network, rule).items():
             name = f"acl{network}-{number}-{version}"
             yield f"--name={name}", *_acl(network, rule["direction"], 1000 - number, match, action)
-            yield "set", "ACL", name, "log=false"  # which a name turns on
+            yield "set", "ACL", name, "log=false"  # ovn-nbctl turns logging on for a named ACL.
     for direction in SIDES:
         yield _acl(network, direction, 1, f"{SIDES[direction][1]} == @pg{network}", "drop")
 
@@ -284,9 +284,9 @@ def _acl(network: int, direction: str, priority: int, match: str, action: str) -
 
 
 def _matches(network: int, rule: Mapping[str, Any]) -> dict[str, str]:
-    """A rule of `estate.py` as ovn-nb(5) has it, by version of IP.
+    """Return a rule of `estate.py` as a match of ovn-nb(5) for each IP version.
 
-    One for both would be worse: OVN makes a flow of every port with every address then.
+    With one match for both versions, OVN would create a flow for every pair of a port and an address.
     """
     inward = rule["direction"] == "in"
     peer, field = (rule["from"], "src") if inward else (rule["to"], "dst")

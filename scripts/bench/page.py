@@ -66,7 +66,7 @@ FRAMES = """async () => {
 
 @contextmanager
 def page_link(settings: Settings) -> Iterator[str]:
-    """What `vswitchctl ui` prints."""
+    """Run `vswitchctl ui`, and yield the link that it prints."""
     command = [sys.executable, "-m", "vswitchctl.cli.main", "--socket", str(settings.api_socket), "ui"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
         try:
@@ -76,7 +76,7 @@ def page_link(settings: Settings) -> Iterator[str]:
 
 
 def renderers() -> list[int]:
-    """Process ids of pages, in this process namespace."""
+    """Return the process IDs of the browser's renderers in this PID namespace."""
     found = []
     for entry in Path("/proc").glob("[0-9]*/cmdline"):
         try:
@@ -116,7 +116,7 @@ def measure(browser: Browser, link: str, endpoints: int) -> dict[str, float]:
 
 
 def floor(browser: Browser) -> float:
-    """Seconds that the browser takes for a new page with 5,000 texts."""
+    """Return the seconds that the browser needs for a new page with 5,000 texts."""
     page = browser.new_page(viewport={"width": 1600, "height": 1000})
     began = time.monotonic()
     page.set_content("".join(f"<p>{number}</p>" for number in range(5000)))

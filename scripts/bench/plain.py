@@ -1,7 +1,7 @@
-"""The same hosts with Open vSwitch as it is usually set up: bridges that learn, and VXLAN between them.
+"""Gives the hosts of the migration benchmark a usual setup of Open vSwitch, with learning bridges and VXLAN.
 
-They lead to the third host, for bridges that learn may not be joined in a ring. A stateful ACL by hand lets a
-guest open connections and be pinged, and no host open one to it.
+All tunnels lead to the third host, because learning bridges must not form a ring. A hand-written stateful ACL
+lets a VM open connections and receive pings, and refuses connections to it.
 """
 
 from __future__ import annotations

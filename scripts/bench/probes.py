@@ -1,8 +1,7 @@
-"""In the peer's namespace: a numbered ping every millisecond, until SIGTERM. Prints JSON.
+"""Send a numbered ping every millisecond to the address in the argument, until SIGTERM.
 
-probes.py ADDRESS      'ready' after the first answer; then {"sent": [when], "answers": [[number, when]]}
-
-Nanoseconds since 1970. An answer's is the kernel's, so nothing that delays this process counts.
+The program prints 'ready' after the first reply, and {"sent": [time], "answers": [[number, time]]} at the
+end. Times are nanoseconds since 1970. The kernel stamps the replies, so a delay of this process is left out.
 """
 
 from __future__ import annotations
@@ -18,15 +17,15 @@ import time
 INTERVAL = 1_000_000
 ECHO = 8
 ANSWER = 0
-"""Types: RFC 792."""
+"""These ICMP types are defined in RFC 792."""
 OURS = 0x7673
 WAITING = 2**24
-"""Bytes of answers that may wait: a guest that stood still gives hundreds at once."""
+"""The size of the receive buffer. It is large because a resumed VM sends hundreds of replies at once."""
 SO_RCVBUFFORCE = 33
-"""asm-generic/socket.h: not held to what the machine allows."""
+"""This option from asm-generic/socket.h ignores the machine's limit for a buffer."""
 HEADER = struct.Struct(">BBHHH")
 STAMP = struct.Struct("qq")
-"""struct timespec, of SO_TIMESTAMPNS: socket(7)."""
+"""The struct timespec that SO_TIMESTAMPNS delivers. See socket(7)."""
 SO_TIMESTAMPNS = 35
 
 

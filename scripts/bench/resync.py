@@ -1,18 +1,17 @@
-"""The daemon killed and started anew with 100,000 flows in the switch: until it is in sync, and its cost.
+"""Measure how long a killed daemon needs to start and be in sync with a switch that has 100,000 flows.
 
-All is real: `vswitchctl up` with its private Open vSwitch (userspace datapath), two namespaces on one bridge,
-and twelve ACLs of their interfaces that make the flows. Meanwhile a packet a millisecond goes each way, over
-IPv4 and over IPv6.
+`vswitchctl up` runs a private Open vSwitch on the userspace datapath. The flows come from twelve ACLs of two
+namespaces, which send each other a packet every millisecond over IPv4 and IPv6.
 
-in_sync   from the start of the new process (Python's own included) to the API's answer that every bridge was
-          read back and found as declared. In it: the intent is read, compiled, and compared with every flow.
-floor     `ovs-ofctl dump-flows` of the same bridge: what reading the flows alone costs ovs-vswitchd and a C
-          program. For packets lost: as many in as long a time without a restart (idle_lost), which is what a
-          switch loses where others keep it from the processor.
+in_sync_s      The time from the start of Python until the API reports that the topology is in sync. In this
+               time, the daemon reads the intent, compiles it, and compares it with every flow.
+ofctl_dump_s   The time in which `ovs-ofctl dump-flows` only reads the same flows.
+imports_cpu_s  The CPU time of a Python that only imports the usual libraries of such a daemon.
+flow_mods      The number of flows that were added, deleted or changed, according to ovs-ofctl.
+probes_lost    The packets that were lost during the restart.
+idle_lost      The packets that were lost in the same time without a restart, because the machine was busy.
 
-imports   processor time of a new Python that imports the usual libraries of such a daemon, and does nothing.
-
-ovs-ofctl, watching, says how many flows came, went or changed. The last line is one JSON object.
+The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -58,11 +57,11 @@ PEERS = 500
 
 SECONDS = 300.0
 POLL = 0.02
-"""Seconds between two questions, each of which takes the daemon some milliseconds from its work."""
+"""The seconds between two requests for the status, each of which delays the daemon by some milliseconds."""
 
 
 def topology(count: int) -> Topology:
-    """With so many ACLs."""
+    """Return a topology with `count` large ACLs."""
     nodes: dict[str, Any] = {BRIDGE: {"kind": "bridge", "datapath": "netdev"}}
     probe = {"direction": "in", "action": "allow", "protocol": "udp", "ports": [7000]}
     acls: dict[str, Any] = {"probe": [probe]}
@@ -108,7 +107,7 @@ class Bench:
             sys.exit(f"bench/resync: apply is {last.state}: {'; '.join(last.errors)}")
 
     def kill(self) -> None:
-        """kill -9, as a crash would, and wait until it is gone."""
+        """Kill the daemon as a crash would, and wait until it has ended."""
         pid = self.pid()
         handle = os.pidfd_open(pid)
         os.kill(pid, signal.SIGKILL)
@@ -118,7 +117,7 @@ class Bench:
         os.close(handle)
 
     def start(self) -> float:
-        """Seconds until a new daemon says that the topology is in sync."""
+        """Start the daemon, and return the seconds until it reports that the topology is in sync."""
         began = time.perf_counter()
         launch.up(self.settings, lambda _: None)
         with Client(self.settings.api_socket) as client:
@@ -132,7 +131,7 @@ class Bench:
         return int((self.settings.run_dir / "daemon.pid").read_text())
 
     def floor(self) -> tuple[float, int]:
-        """Seconds that ovs-ofctl takes for reading all flows, and how many there are."""
+        """Return the seconds in which ovs-ofctl reads all flows, and their number."""
         began = time.perf_counter()
         argv = ["ovs-ofctl", "-O", "OpenFlow14", "dump-flows", BRIDGE]
         lines = subprocess.run(argv, env=self.env, capture_output=True, check=True).stdout.count(b"\n")
@@ -140,13 +139,13 @@ class Bench:
 
     def round(self) -> dict[str, float]:
         floor, flows = self.floor()
-        with streaming(ONE, TWO) as result, watched(BRIDGE, self.env) as told:
+        with streaming(ONE, TWO) as result, watched(BRIDGE, self.env) as events:
             self.kill()
             seconds = self.start()
             cpu = cpu_seconds(self.pid())
         with streaming(ONE, TWO) as idle:
             time.sleep(seconds)
-        print(f"{seconds:.2f} s, {len(told)} flow events, {flows} flows, ofctl {floor:.2f} s", flush=True)
+        print(f"{seconds:.2f} s, {len(events)} flow events, {flows} flows, ofctl {floor:.2f} s", flush=True)
         print(result, flush=True)
         return {
             "in_sync_s": seconds,
@@ -154,7 +153,7 @@ class Bench:
             "imports_cpu_s": imports_cpu_seconds(),
             "ofctl_dump_s": floor,
             "flows": flows,
-            "flow_mods": len(told),
+            "flow_mods": len(events),
             "probes_lost": result.lost,
             "probes": sum(int(str(flow["received"])) for flow in result.flows.values()),
             "longest_gap_ms": longest(result),
@@ -164,7 +163,7 @@ class Bench:
 
 
 def imports_cpu_seconds() -> float:
-    """What a new Python uses for the libraries of a daemon with a REST API and a client of OVSDB."""
+    """Return the CPU time in which a new Python imports the libraries for a REST API and OVSDB."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     subprocess.run([sys.executable, "-c", "import fastapi, uvicorn, httpx, ovs.db.idl"], check=True)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -172,7 +171,7 @@ def imports_cpu_seconds() -> float:
 
 
 def longest(result: Result) -> float:
-    """The longest time between two packets that came, of any of the streams."""
+    """Return the longest gap between two received packets of any stream, in milliseconds."""
     return max(float(str(flow["longest_gap_ms"])) for flow in result.flows.values())
 
 

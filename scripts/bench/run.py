@@ -1,4 +1,4 @@
-"""Runs one benchmark as a command, and takes what it says on its last line."""
+"""Runs one benchmark as a command, and reads the results from its last line."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ HERE = Path(__file__).parent
 
 
 class Found(NamedTuple):
-    """ratios: to the peers of the same run; below 1 means that we are faster."""
+    """The results of a benchmark. A ratio below 1 means that we were faster than a peer in the same run."""
 
     figures: dict[str, Any]
     ratios: dict[str, float]
 
 
 class Failed(Exception):
-    """With all that the benchmark printed."""
+    """A benchmark has failed. The message includes all of its output."""
 
 
 def run(name: str, arguments: Sequence[str]) -> Found:
-    """Raises Failed."""
+    """Run a benchmark and return its results, or raise `Failed`."""
     done = subprocess.run([str(HERE / name), *arguments], capture_output=True, text=True, check=False)
     if done.returncode:
         raise Failed(f"bench/{name} failed (exit code {done.returncode}):\n{done.stdout}{done.stderr}")

@@ -1,17 +1,16 @@
-"""One host's daemon in worlds of 10, 100 and 1,000 hosts with 50 ports each, and a port added on three hosts.
+"""Measure one daemon among 10, 100 and 1,000 hosts with 50 ports each, and a new port on three hosts.
 
-unrelated_change   an address changed in a topology that the host has no part in: from the commit until the
-                   daemon has done its last work for it (`ms`), and the processor time that took (`cpu_ms`).
-rss_mb             the daemon's memory; `kb_per_remote_port` is how it grows from the smallest world to the
-                   largest.
-start_s            from the daemon's start until the host's own network is reported in sync.
-write_ms           a topology of 250 ports stored by a daemon, which looks at all others for what they claim.
-transactions_per_s small changes that one client hands to the database at once, with the daemon listening.
-listener_us        processor time of ovsdb-server for each client that it has to tell of a change.
-port_add_ms        an endpoint added on one of three hosts of a lab, until all three have reported it in sync.
+unrelated_change    An address changes in a topology of other hosts. `ms` is the time from the commit until
+                    the daemon is idle again, and `cpu_ms` is its CPU time.
+rss_mb              The daemon's memory. `kb_per_remote_port` is its growth from the first size to the last.
+start_s             The time from the daemon's start until it reports that its own network is in sync.
+write_ms            Storing a topology of 250 ports, which includes checking the claims of all others.
+transactions_per_s  The rate of small changes that one client sends at once, while the daemon listens.
+listener_us         The CPU time of ovsdb-server for each client that it notifies of a change.
+port_add_ms         Adding an endpoint in a lab of three hosts, until all of them are in sync.
 
-The daemon is the real one, over a private Open vSwitch with 50 ports; its processor time is the kernel's.
-All other hosts are rows alone. The last line is one JSON object.
+The daemon is real and has a private Open vSwitch with 50 ports, whereas the other hosts exist only in the
+database. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -61,8 +60,10 @@ QUIET = 0.25
 
 LOOK = 0.002
 TWITCH = 0.0003
-"""Seconds between two looks at its processor time, and how much of that in between is no work yet: uvicorn's
-clock, for one, ticks ten times a second and takes half as much."""
+"""The seconds between two readings of the daemon's CPU time, and the increase that still counts as idle.
+
+For example, uvicorn's timer fires ten times a second, and uses half of that amount.
+"""
 
 TRANSACTIONS = 500
 LISTENERS = 100
@@ -70,7 +71,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def cpu_seconds(pid: int) -> float:
-    """What a process has used, all threads, to the nanosecond: clock_getcpuclockid(3)."""
+    """Return the CPU time of all threads of a process, to the nanosecond. See clock_getcpuclockid(3)."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
@@ -83,7 +84,7 @@ def until(true: Callable[[], bool], what: str) -> None:
 
 
 def work_after(pid: int, change: Callable[[], None]) -> tuple[float, float]:
-    """Seconds until a process has done its last work after a change, and its processor time for it."""
+    """Return the seconds until a process is idle after a change, and the CPU time that it used."""
     first = cpu_seconds(pid)
     change()
     began = last = time.monotonic()
@@ -100,7 +101,7 @@ def work_after(pid: int, change: Callable[[], None]) -> tuple[float, float]:
 
 
 class Changes:
-    """One address after another of an endpoint of the last topology, as a daemon stores it."""
+    """Changes the address of an endpoint in the last topology repeatedly, as a daemon would store it."""
 
     def __init__(self, there: Database, hosts: int) -> None:
         self._database = there
@@ -126,7 +127,7 @@ class Changes:
 
 
 def settings_of(directory: Path, intent: Database) -> Settings:
-    """Of a daemon with a private Open vSwitch, over the database of a world."""
+    """Return the settings of a daemon that has a private Open vSwitch and uses this database."""
     return Settings(
         run_dir=directory / "run",
         state_dir=directory / "state",
@@ -139,7 +140,7 @@ def settings_of(directory: Path, intent: Database) -> Settings:
 
 @contextmanager
 def running(settings: Settings) -> Iterator[int]:
-    """The daemon's process id."""
+    """Run a daemon, and yield its process ID."""
     try:
         launch.up(settings, lambda _: None)
         yield int((settings.run_dir / "daemon.pid").read_text())
@@ -148,7 +149,7 @@ def running(settings: Settings) -> Iterator[int]:
 
 
 def measure(there: Database, hosts: int, settings: Settings, rounds: int) -> dict[str, float]:
-    """What one daemon costs in a world of so many hosts."""
+    """Measure the costs of one daemon among this many hosts."""
     found = {"db_bytes_per_port": there.compact() / (hosts * PORTS)}
     there.transact({"op": "delete", "table": "Applied", "where": []})
     began = time.monotonic()
@@ -172,7 +173,7 @@ def measure(there: Database, hosts: int, settings: Settings, rounds: int) -> dic
 
 
 def write_seconds(there: Database, hosts: int) -> float:
-    """A topology more, stored as the API does, and removed again."""
+    """Return the seconds for storing another topology as the API does, and remove it again."""
     intent = IntentDatabase(there.remote, host="elsewhere", timeout=SECONDS)
     topology = world(hosts // HOSTS)
     try:
@@ -188,7 +189,7 @@ def write_seconds(there: Database, hosts: int) -> float:
 
 
 def listener_us(there: Database, hosts: int) -> float:
-    """Microseconds of ovsdb-server's processor time for a change, by each daemon that is told of it."""
+    """Return the microseconds of CPU time in which ovsdb-server notifies one daemon of a change."""
     changes = Changes(there, hosts)
 
     def server_seconds() -> float:
@@ -222,7 +223,7 @@ def swallow(client: socket.socket) -> None:
 
 
 def port_add_seconds(rounds: int) -> list[float]:
-    """An endpoint more on the second of three hosts, asked of the first, until all three have it."""
+    """Ask the first of three hosts to add an endpoint to the second, and time that until all have it."""
     file = ROOT / "topologies" / "three-hosts.yaml"
     name = f"bench-{os.getpid()}"
     lab = [sys.executable, "-m", "vswitchctl.cli.main", "lab"]
@@ -290,7 +291,7 @@ def main() -> None:
     figures = {name: round(value, 3) for name, value in figures.items()}
     figures |= {"ports_per_host": PORTS, "rounds": arguments.rounds}
     figures["python"] = f"{platform.python_version()} {sys.executable}"
-    # Of changes that the daemon is not told of there is nothing to divide by.
+    # An unrelated change may cost the daemon nothing, so it has no ratio.
     ratios = {
         f"{name.partition('_')[0]}_{large}_vs_{small}": round(
             figures[f"{name}_{large}"] / figures[f"{name}_{small}"], 3

@@ -4,7 +4,7 @@ Its settings are in the environment. Its argument is a file that grows by a byte
 for a query. It prints 'ready', and ends at SIGTERM.
 """
 
-# ruff: noqa: E402  # imports in the order of the daemon's own
+# ruff: noqa: E402  # The imports have the same order as in the real daemon.
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A daemon over a private Open vSwitch, with ports that are numbers without devices behind them.
+"""Runs a daemon with a private Open vSwitch, whose ports have numbers but no devices.
 
-Real are the intent database, the API on its socket, the loop, the compiler, the OpenFlow driver and
-ovs-vswitchd's flow tables. Devices are taken for made as soon as they are wanted: ten thousand real ones
-would take ovs-vswitchd hours, and what is measured makes none.
+The intent database, the API, the reconcile loop, the compiler, the OpenFlow driver and the flow tables are
+real. The devices are simulated, because ovs-vswitchd would need hours to add ten thousand, and the measured
+operations create none.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from vswitchctl.settings import Settings
 
 @dataclass
 class Site:
-    """daemon: its pid. servers: those of ovs-vswitchd and of the intent database's ovsdb-server."""
+    """A running host. `daemon` is a PID, and `servers` has those of ovs-vswitchd and the intent database."""
 
     switch: Switch
     client: Client
@@ -36,13 +36,13 @@ class Site:
     _reads: Path
 
     def reads(self) -> int:
-        """How often the daemon has read all flows of the switch for queries."""
+        """Return how often the daemon has read all flows of the switch for queries."""
         return self._reads.stat().st_size
 
 
 @contextmanager
 def site() -> Iterator[Site]:
-    """Everything running, and ended and removed afterwards."""
+    """Start the switch, the database and the daemon, and remove them after the block."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vb")))
         rundir = directory / "ovs"

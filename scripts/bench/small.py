@@ -1,7 +1,7 @@
-"""Benchmarks in a small size: whether their ratios to the peers of the same run are those recorded.
+"""Compares the ratios of small benchmark runs with the recorded ones.
 
-`small.json` has the arguments and the ratios of each; `scripts/bench/all --record` measures these anew.
-Absolute times have no part in it: they move with the machine.
+`small.json` has the arguments and the ratios of each benchmark, and `scripts/bench/all --record` updates
+the ratios. Absolute times are not compared, because they depend on the machine.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from run import run
 FILE = Path(__file__).with_name("small.json")
 BOUNDS: dict[str, dict[str, Any]] = json.loads(FILE.read_text())
 FAR = 2
-"""Times the recorded ratio."""
+"""A ratio may be this many times its recorded value."""
 
 
 def off(name: str) -> dict[str, tuple[float, float]]:
-    """Ratio -> (found, recorded) of those that are far above, in the better of two runs.
+    """Return the found and the recorded value of each ratio that is too high in the better of two runs.
 
-    What is recorded has to be measured: a ratio that a benchmark does not print any more counts as off.
+    A recorded ratio that the benchmark no longer prints counts as too high.
     """
     recorded: Mapping[str, float] = BOUNDS[name]["ratios"]
     best: dict[str, float] = {}
@@ -41,7 +41,7 @@ def off(name: str) -> dict[str, tuple[float, float]]:
 
 
 def record(names: Iterable[str]) -> None:
-    """Measure those ratios anew that the file has; all of a benchmark that has none there."""
+    """Measure the recorded ratios again. If a benchmark has none yet, record all of its ratios."""
     for name in names:
         found = run(name, BOUNDS[name]["arguments"]).ratios
         print(name, found, file=sys.stderr, flush=True)

@@ -20,7 +20,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.remote.switches import NoKernel
 
 BRIDGE = "br0"
-"""The only one."""
+"""The name of the only bridge."""
 
 
 @dataclass
@@ -40,7 +40,7 @@ class NetlinkStandIn(NoKernel):
         self._devices = devices
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because nothing is open."""
 
     def add_missing_qdiscs(self) -> None:
         """Do nothing, because the simulated devices need no qdiscs."""
@@ -72,7 +72,7 @@ class OvsStandIn:
         self._devices = devices
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because nothing is open."""
 
     def read(self) -> ObservedOvs:
         return self._devices.ovs
@@ -81,7 +81,7 @@ class OvsStandIn:
         self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
     ) -> list[Failure]:
         if changes and changes[0].key != BRIDGE and changes[0].kind is Kind.BRIDGE:
-            return [Failure(changes[0], "here is one bridge alone")]  # so no datapath is asked by another one
+            return [Failure(changes[0], "only one bridge is simulated")]  # This prevents a dry run.
         was = self._devices.ovs
         kinds: dict[Kind, dict[Any, Any]] = {
             Kind.BRIDGE: dict(was.owned.bridges),
@@ -90,7 +90,7 @@ class OvsStandIn:
         for change in changes:
             _make(kinds[change.kind], change)
         owned = OvsState(kinds[Kind.BRIDGE], kinds[Kind.PORT])
-        numbering = OfportAllocator(was.ofports)  # each port gets the number that it requests
+        numbering = OfportAllocator(was.ofports)  # Each port gets the number that it requests.
         ofports = {
             key: was.ofports.get(key) or numbering.give(key, one.owner) for key, one in owned.ports.items()
         }
@@ -98,17 +98,17 @@ class OvsStandIn:
         return []
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """The numbers that new ports among these changes get."""
+        """Return the numbers of the ports that these changes add."""
         numbering = OfportAllocator(self._devices.ovs.ofports)
         new = (one for one in changes if one.kind is Kind.PORT and one.action is Action.ADD)
         return {one.key: numbering.give(one.key, one.desired.owner) for one in new}
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Every port has its number from the start."""
+        """Return at once, because every port has its number from the start."""
         return {key: self._devices.ovs.ofports[key] for key in keys}
 
     def wait_applied(self, timeout: float) -> bool:
-        """Everything is applied at once."""
+        """Return at once, because changes apply immediately."""
         return True
 
     def reconfigure(self) -> None:
@@ -122,7 +122,7 @@ class OvsStandIn:
         return TimeoutResult()
 
     def queues(self, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-        """No device has any."""
+        """Return nothing, because the simulated devices have no queues."""
         return ()
 
 

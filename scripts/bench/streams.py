@@ -1,6 +1,7 @@
-"""In the peer's namespace: a line every 200 ms to the opener of the last connection of each kind.
+"""Send a line every 200 ms on the latest connection of each kind that a VM has opened.
 
-TCP port 5000 and UDP port 5001, by IPv4 and IPv6. Prints 'ready' once it listens, and goes on until SIGTERM.
+The program listens on TCP port 5000 and UDP port 5001, over IPv4 and IPv6. It then prints 'ready', and runs
+until SIGTERM.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Tcp:
         self._open: socket.socket | None = None
 
     def turn(self) -> None:
-        """Take a new connection in the place of the last; the line waits where that is stuck."""
+        """Replace the connection if a new one has arrived, and send a line unless it is blocked."""
         try:
             opened, _ = self._listener.accept()
         except BlockingIOError:
@@ -68,7 +69,7 @@ class Udp:
 
 def main() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as device:
-        set_tx_checksum(device.fileno(), "eth0", on=False)  # the userspace datapath does not make it good
+        set_tx_checksum(device.fileno(), "eth0", on=False)  # The userspace datapath adds no checksums.
     ends = [kind(family) for kind in (Tcp, Udp) for family in (socket.AF_INET, socket.AF_INET6)]
     print("ready", flush=True)
     while True:

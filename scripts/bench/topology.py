@@ -1,14 +1,14 @@
-"""100 namespaces on 4 bridges: our apply and destroy beside the same by `ip -batch` and one `ovs-vsctl` call.
+"""Compare `apply` and `destroy` of 100 namespaces on 4 bridges with `ip -batch` and one call of `ovs-vsctl`.
 
-Both sides use the same Open vSwitch, started for this run, in alternating rounds, and both are timed until
-the same witness says so. apply: every port has its number. destroy: no device, namespace or bridge is left.
-Ours does more within its time: it plans, stores the intent, programs the flows and reads all of it back.
-Not counted is what a command line takes to start: ours is called at the daemon's API, and the shell's script
-is written before. The daemon has asked the datapath about these flows in the first round, as a `plan` does.
+Both sides take turns on the same private Open vSwitch. An apply ends when every port has its number, and a
+destroy when no device, namespace or bridge is left. In that time, vswitchctl also plans, stores the intent,
+installs the flows and reads everything back.
 
-floor: of ours, the processor time of ovs-vswitchd, both ovsdb-servers, and the kernel on the daemon's behalf.
+The start of the command line is left out, because the benchmark calls the API, and so is writing the shell's
+script. The daemon does its dry run in the first round, as it would for a `plan`.
 
-The last line is one JSON object. A ratio below 1 means that we are faster.
+The floor is the CPU time of ovs-vswitchd, both database servers and the daemon's system calls in our turn.
+The last line is one JSON object, in which a ratio below 1 means that we are faster.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from vswitchctl.settings import Settings
 BRIDGES = 4
 SECONDS = 120.0
 POLL = 0.002
-"""Seconds between two looks of the witness; far below what is measured."""
+"""The seconds between two checks of the result, which is far less than the measured times."""
 
 
 def names_in(directory: str) -> set[str]:
@@ -47,7 +47,7 @@ def names_in(directory: str) -> set[str]:
 
 
 class Witness:
-    """What is there, asked without starting a process: /sys, /run/netns, and a connection to OVSDB."""
+    """Observes the host through /sys, /run/netns and OVSDB, without starting a process."""
 
     def __init__(self, database: Path) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
@@ -55,7 +55,7 @@ class Witness:
         self._decoder = json.JSONDecoder()
 
     def interfaces(self) -> dict[str, bool]:
-        """Interface -> whether Open vSwitch has numbered it."""
+        """Return for each interface whether Open vSwitch has given it a number."""
         operation = {"op": "select", "table": "Interface", "where": [], "columns": ["name", "ofport"]}
         request = {"method": "transact", "params": ["Open_vSwitch", operation], "id": 0}
         self._socket.sendall(json.dumps(request).encode())
@@ -80,7 +80,7 @@ class Witness:
 
 
 class Bench:
-    """One run: names of this run only, so that nothing else on the machine is touched."""
+    """One run, which uses unique names so that it touches nothing else on the machine."""
 
     def __init__(self, namespaces: int, directory: Path) -> None:
         tag = f"{os.getpid() % 0x10000:04x}"
@@ -95,11 +95,11 @@ class Bench:
         self._daemon, *self._servers = (int((directory / "run" / name).read_text()) for name in pidfiles)
 
     def floor(self) -> float:
-        """Processor seconds so far."""
+        """Return the CPU seconds of the floor so far."""
         return cpu_seconds(*self._servers) + kernel_seconds(self._daemon)
 
     def home(self, number: int) -> str:
-        """The bridge of a namespace: equal shares."""
+        """Return the bridge of a namespace. All bridges get equally many."""
         return self.bridges[number * BRIDGES // len(self.spaces)]
 
     def address(self, number: int) -> str:
@@ -125,12 +125,12 @@ class Bench:
         return TopologyDocument(topology=Topology.model_validate(data))
 
     def numbered(self) -> bool:
-        """Every bridge, patch port and veth is an interface with a number (a bridge's own is 65534)."""
+        """Check that every bridge, patch port and veth has a port number. That of a bridge is 65534."""
         there = self.witness.interfaces()
         return len(there) == BRIDGES + 2 * (BRIDGES - 1) + len(self.spaces) and all(there.values())
 
     def gone(self) -> bool:
-        """No device, namespace or bridge. A bridge of the netdev datapath is a device, too."""
+        """Check that no device, namespace or bridge is left. A userspace bridge is also a device."""
         left = names_in("/run/netns") & set(self.spaces)
         return not left and names_in("/sys/class/net") <= self.before and not self.witness.interfaces()
 
@@ -142,7 +142,7 @@ class Bench:
 
 
 class Shell:
-    """The same by hand: one `ip -batch` for the root namespace, one inside each, one `ovs-vsctl`."""
+    """Builds the same with one `ovs-vsctl`, and one `ip -batch` for the host and for each namespace."""
 
     def __init__(self, bench: Bench, directory: Path) -> None:
         self._environment = {**os.environ, "OVS_RUNDIR": str(bench.rundir)}
@@ -211,7 +211,7 @@ class Shell:
 
 
 class Ours:
-    """The daemon's API, as the command line calls it."""
+    """Builds the topology through the daemon's API, as the command line does."""
 
     def __init__(self, client: Client, document: TopologyDocument) -> None:
         self._client = client
@@ -222,7 +222,7 @@ class Ours:
         self._finish(self._client.apply(self._document))
 
     def check_unchanged(self) -> None:
-        """Nothing is left to do after an apply, or the next one would not be an unchanged one."""
+        """Check that an apply has left nothing to do, so that the next one changes nothing."""
         plan = self._client.plan(self._document)
         if not plan.empty:
             sys.exit(
@@ -242,7 +242,7 @@ class Ours:
 
 
 def measure(bench: Bench, ours: Ours, rounds: int) -> dict[str, list[float]]:
-    """Seconds by what was timed. The order changes every round; the first round is not counted."""
+    """Return the seconds of each task. The order alternates, and the first round is left out."""
     found: dict[str, list[float]] = {}
 
     def note(name: str, seconds: float, counted: bool) -> None:

@@ -1,4 +1,4 @@
-"""What processes have used: processor time and memory."""
+"""Reads the CPU time and the memory of processes."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _LIBC = ctypes.CDLL(None)
 
 
 def cpu_seconds(*pids: int) -> float:
-    """Of these processes together since their start, with threads that have ended: clock_getcpuclockid(3).
+    """Return the total CPU time of these processes, including ended threads. See clock_getcpuclockid(3).
 
-    A process that has ended counts for nothing.
+    A process that has ended counts as zero.
     """
     spent = 0.0
     clock = ctypes.c_int()
@@ -27,19 +27,19 @@ def cpu_seconds(*pids: int) -> float:
 
 
 def kernel_seconds(pid: int) -> float:
-    """The part of it that a process was in the kernel, in ticks of 10 ms: stime, proc_pid_stat(5)."""
+    """Return the CPU time of a process in the kernel, to 10 ms. See stime in proc_pid_stat(5)."""
     stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return int(stat[12]) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_kb(pid: int, what: str = "VmRSS") -> int:
-    """what: 'VmHWM' for the most so far, proc_pid_status(5)."""
+    """Return the resident memory of a process, or its peak for 'VmHWM'. See proc_pid_status(5)."""
     status = Path(f"/proc/{pid}/status").read_text()
     return next(int(line.split()[1]) for line in status.splitlines() if line.startswith(f"{what}:"))
 
 
 def processes_beside(pid: int, names: Collection[str]) -> list[int]:
-    """Those of these names in the PID namespace of a process: on the same host of a lab."""
+    """Return the processes with these names that share a PID namespace, and so a lab host, with `pid`."""
     inside = Path(f"/proc/{pid}/ns/pid").readlink()
     found = []
     for process in Path("/proc").glob("[0-9]*"):

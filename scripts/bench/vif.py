@@ -1,29 +1,27 @@
 #!/usr/bin/env python3
-"""From a guest's TAP to the flows of its port, among 500 other ports; beside OVN where that is installed.
+"""Measure the time from a VM's new TAP device to the flows of its port, among 500 other ports.
 
-A private libvirtd and Open vSwitch (userspace datapath). A domain is started, paused, and destroyed, again
-and again; four witnesses note when what happens: netlink (its TAP appears), libvirt (it has started), a
-monitor of Open vSwitch's database (its port is there, and has a number), and a flow monitor of
-ovs-ofctl(8) (the flows of its port are added, the last of which counts).
+A private libvirtd repeatedly starts a paused domain and destroys it, on the userspace datapath. The benchmark
+watches netlink for the TAP device, libvirt for the start, OVSDB for the port and its number, and
+`ovs-ofctl monitor` for the port's flows.
 
-median_ms, p99_ms                  from the TAP appearing to the last flow, or to the port's number: to the
-                                   later of the two
-numbering_median_ms                of that, from the port's row to its number, which is ovs-vswitchd's alone,
-                                   while QEMU starts beside it and flows are made
-rest_median_ms, rest_p99_ms        the same without that: libvirt's answer, ours, and the flows
-row_median_ms, row_p99_ms          from the port's row in Open vSwitch's database to the last flow
-cpu_median_ms, cpu_p99_ms          processor time of the daemon and the databases in that round, which a busy
-                                   machine changes little
-told_median_ms, told_p99_ms        from libvirt's event to the last flow; below 0 where we did not wait for it
-vswitchd_floor_ms, ..._p99_ms      what ovs-vswitchd itself takes for a port on the same bridge, while nothing
-                                   else starts: ovs-vsctl add-port, less the same with --no-wait
-vsctl_ms                           that command as a whole: the peer where OVN is not installed
+median_ms, p99_ms              The time from the TAP device until the port has its number and its last flow.
+numbering_median_ms            The part from the port's row until its number. This is the work of
+                               ovs-vswitchd, during which QEMU starts and the flows are compiled.
+rest_median_ms, rest_p99_ms    The remainder, which libvirt, the daemon and the flows need.
+row_median_ms, row_p99_ms      The time from the port's row in OVSDB until the last flow.
+cpu_median_ms, cpu_p99_ms      The CPU time of the daemon and the databases, which other programs hardly
+                               affect.
+told_median_ms, told_p99_ms    The time from libvirt's event until the last flow. It is negative if the
+                               daemon did not wait for the event.
+vswitchd_floor_ms, ..._p99_ms  `ovs-vsctl add-port` on the idle bridge, minus the same with --no-wait.
+vsctl_ms                       That whole command, which is the peer if OVN is not installed.
 
-ovn_... is the same on another such host with as many ports, where libvirt plugs the TAP itself, with an
-iface-id, and the end is ovn-controller's: ovn-installed=true.
+The figures that begin with ovn_ come from an equal host with OVN. There, libvirt plugs the TAP device with an
+iface-id, and the time ends when ovn-controller sets ovn-installed=true.
 
-The other ports send nothing. Left alone, 500 interfaces that came at once look for routers at once, after 4,
-8, 16 seconds and so on, and each such packet goes to 500 ports: seconds of ovs-vswitchd's time, now and then.
+The other ports are kept silent. Otherwise, all 500 would solicit routers together after 4, 8 and 16 seconds
+and so on, and flooding those packets would occupy ovs-vswitchd for seconds.
 
 The last line is one JSON object.
 """
@@ -58,10 +56,10 @@ SECONDS = 60.0
 NUMBERED = re.compile(r'"new","vnet\d+",[1-9]')
 INSTALLED = re.compile(r'"new","vnet\d+",.*"ovn-installed"')
 CONTROL = frozenset({"python", "vswitchctl", "ovsdb-server", "ovn-northd", "ovn-controller"})
-"""Processes that decide what ovs-vswitchd does, by name."""
+"""The names of the processes that control ovs-vswitchd."""
 
 RUNDIR = Path("/run/vswitchctl/ovs")
-"""Of Open vSwitch, as the hypervisor sees it. libvirt, too, finds it there."""
+"""The run directory of Open vSwitch inside the hypervisor, where libvirt also finds it."""
 
 QUIET = 0.3
 """Seconds without another flow after which a port's flows are complete."""
@@ -71,7 +69,7 @@ class Lines:
     """The lines of a command in the hypervisor's namespaces, each with the time at which it came."""
 
     def __init__(self, host: Hypervisor, *argv: str, env: dict[str, str] | None = None) -> None:
-        # Line by line, though it writes into a pipe.
+        # The command must flush each line, although it writes into a pipe.
         self._process = subprocess.Popen(
             [*host.prefix, "stdbuf", "-oL", *argv],
             stdout=subprocess.PIPE,
@@ -98,7 +96,7 @@ class Lines:
                 return moment
 
     def last(self, wanted: Callable[[str], bool]) -> float:
-        """Of those that follow each other without a pause."""
+        """Return the time of the last wanted line before a pause."""
         moment = self.first(wanted)
         while True:
             try:
@@ -130,9 +128,9 @@ def topology(others: int) -> str:
 
 @dataclass
 class Taken:
-    """Of each start, in ms: until the port works, from its TAP, its row, and libvirt's word.
+    """The milliseconds of each start until the port works, since its TAP, its row and libvirt's event.
 
-    numbering: for its number. cpu: processor time of what controls Open vSwitch.
+    `numbering` is the wait for the port's number, and `cpu` is the CPU time of the controlling processes.
     """
 
     from_tap: list[float] = field(default_factory=list)
@@ -145,7 +143,7 @@ class Taken:
 def rounds(
     host: Hypervisor, count: int, works: Callable[[Lines], float], ended: Callable[[], object]
 ) -> Taken:
-    """works: when the port did, as the monitor of interfaces may say. ended: returns once nothing is left."""
+    """Time the starts of a VM. `works` returns when its port worked, and `ended` waits for the cleanup."""
     taps = Lines(host, "ip", "-o", "monitor", "link")
     domains = Lines(host, "virsh", "-q", "-c", host.uri, "event", "--event", "lifecycle", "--loop")
     columns = "name,ofport,external_ids"
@@ -177,17 +175,17 @@ def rounds(
 
 
 def control_cpu(host: Hypervisor) -> float:
-    """ms that a processor has spent on what controls this host's Open vSwitch."""
+    """Return the CPU milliseconds of the processes that control this host's Open vSwitch."""
     return cpu_seconds(*processes_beside(host.machine.pid or 0, CONTROL)) * 1000
 
 
 def silence(host: Hypervisor) -> None:
-    """The other ports send nothing by themselves."""
+    """Keep the other ports from sending packets by themselves."""
     host.run("ip", "-all", "netns", "exec", "sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1")
 
 
 def floor(host: Hypervisor, stack: HypervisorStack, count: int) -> tuple[list[float], float]:
-    """ms that ovs-vswitchd takes to add a port, again and again, and those of the command without it."""
+    """Return the milliseconds of ovs-vswitchd for each added port, and those of the command itself."""
     taken: dict[bool, list[float]] = {False: [], True: []}
     host.run("ip", "tuntap", "add", "floor0", "mode", "tap")
     for _ in range(count):
@@ -206,14 +204,14 @@ def p99(values: list[float]) -> float:
 
 
 def ours(ports: int, count: int) -> tuple[Taken, tuple[list[float], float]]:
-    """And what ovs-vswitchd takes anyhow: `floor`."""
+    """Measure the starts with vswitchctl, and return them with the result of `floor`."""
     with hypervisor() as host:
         stack = host.stack
         stack.cli("up")
         host.define("vm", Nic(MAC))
         file = host.directory / "topology.yaml"
         file.write_text(topology(ports))
-        stack.call("apply", str(file), "--yes")  # which a busy machine may not see the end of
+        stack.call("apply", str(file), "--yes")  # On a busy machine, the command may time out.
         until(lambda: stack.in_sync("bench"), "in sync")
         silence(host)
         base = floor(host, stack, max(5, count))
@@ -254,7 +252,7 @@ def ovns(ports: int, count: int) -> Taken:
 
 
 def ports_of(names: list[str]) -> Iterator[tuple[str, str, str]]:
-    """For OVN: name, MAC, and address; the guest is the last."""
+    """Yield the name, the MAC and the IP address of each port for OVN. The VM's port comes last."""
     for number, name in enumerate(names, 1):
         mac = MAC if number == len(names) else f"52:54:00:bb:{number >> 8:02x}:{number & 255:02x}"
         yield name, mac, f"10.99.{number >> 8}.{number & 255}"

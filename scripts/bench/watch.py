@@ -1,4 +1,4 @@
-"""An independent witness of what happens to flows: ovs-ofctl, watching."""
+"""Records the changes of a bridge's flows with `ovs-ofctl monitor`, independently of the daemon."""
 
 from __future__ import annotations
 
@@ -8,32 +8,32 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 END = 0xE2D
-"""The cookie of a flow that is not ours and ends what is watched."""
+"""The cookie of a flow that is added last. When the monitor reports it, all earlier events have arrived."""
 
 
 @contextmanager
 def watched(bridge: str, environment: Mapping[str, str]) -> Iterator[list[str]]:
-    """What it is told of every flow that comes, goes or changes meanwhile, one text for each.
+    """Yield a list that, after the block, has a line for each flow that was added, deleted or changed in it.
 
-    environment: with the OVS_RUNDIR of the bridge.
+    `environment` must have the OVS_RUNDIR of the bridge's switch.
     """
-    told: list[str] = []
+    events: list[str] = []
     argv = ["ovs-ofctl", "monitor", bridge, "watch:!initial"]
     with subprocess.Popen(
         argv, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    ) as seen:
-        if seen.stdout is None:
+    ) as monitor:
+        if monitor.stdout is None:
             raise RuntimeError("ovs-ofctl has no output")
-        seen.stdout.readline()  # the answer to the request: from now on it is told
+        monitor.stdout.readline()  # After this reply, the switch reports every change.
         try:
-            yield told
+            yield events
             _ofctl(environment, "add-flow", bridge, f"cookie={END:#x},table=253,actions=drop")
-            for line in seen.stdout:
+            for line in monitor.stdout:
                 if f"cookie={END:#x}" in line:
                     break
-                told += re.findall(r"event=\w+.*", line)
+                events += re.findall(r"event=\w+.*", line)
         finally:
-            seen.terminate()
+            monitor.terminate()
     _ofctl(environment, "del-flows", bridge, f"cookie={END:#x}/-1")
 
 

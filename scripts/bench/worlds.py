@@ -1,4 +1,4 @@
-"""Worlds of many hosts: topologies of five hosts with 50 ports each, in one ovsdb-server."""
+"""Simulates many hosts in one ovsdb-server, with topologies of five hosts that have 50 ports each."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from vswitchctl.model.topology import Topology
 
 HOSTS = 5
 PORTS = 50
-"""Hosts of a topology, and ports of each of them."""
+"""The number of hosts in a topology, and the number of ports on each host."""
 
 START_SECONDS = 10.0
 
 
 def world(number: int, ports: int = PORTS) -> Topology:
-    """Topology `w{number}`: a network on five hosts of its own, whose bridges are joined by an overlay."""
+    """Return the topology `w{number}`, which has one network on an overlay of five hosts."""
     nodes: dict[str, Any] = {"fabric": {"kind": "overlay"}}
     links: list[dict[str, Any]] = []
     hosts = {}
@@ -56,7 +56,7 @@ def world(number: int, ports: int = PORTS) -> Topology:
 
 
 class Database:
-    """ovsdb-server with the worlds, and a client of its own that asks and changes rows at the least cost."""
+    """An ovsdb-server, with a minimal client that reads and changes its rows."""
 
     def __init__(self, directory: Path) -> None:
         self.remote = f"unix:{directory}/intent.sock"
@@ -89,11 +89,11 @@ class Database:
                 time.sleep(0.01)
 
     def transact(self, *operations: dict[str, Any]) -> list[Any]:
-        """The results of one transaction, see RFC 7047 section 4.1.3."""
+        """Return the results of one transaction. See RFC 7047, section 4.1.3."""
         return self.pipelined([operations])[0]
 
     def pipelined(self, transactions: list[tuple[dict[str, Any], ...]]) -> list[list[Any]]:
-        """The same for many, sent at once."""
+        """Send many transactions at once, and return their results."""
         requests = [
             {"method": "transact", "params": [DATABASE, *operations], "id": next(self._ids)}
             for operations in transactions
@@ -126,14 +126,14 @@ class Database:
                 return message
 
     def row(self, table: str, column: str, value: str) -> dict[str, Any]:
-        """The only row of a table with this value."""
+        """Return the only row of a table that has this value."""
         where = [[column, "==", value]]
         ((found,),) = (result["rows"] for result in self.transact(select(table, where)))
         row: dict[str, Any] = found
         return row
 
     def compact(self) -> int:
-        """Bytes of the file without its past."""
+        """Compact the database, and return the size of its file in bytes."""
         control = ["ovs-appctl", f"--target={self._control}", "ovsdb-server/compact"]
         subprocess.run(control, check=True, stdout=subprocess.DEVNULL)
         return self.file.stat().st_size
@@ -158,7 +158,7 @@ def database(directory: Path) -> Iterator[Database]:
 
 
 def store(database: Database, number: int, ports: int = PORTS) -> None:
-    """Store topology `w{number}`: the rows that a daemon writes, without its looks at all the others."""
+    """Store the rows of the topology `w{number}` as a daemon would, without checking the others."""
     topology = world(number, ports)
     store_topology(database, topology, dict.fromkeys(topology.networks, number + 1))
 

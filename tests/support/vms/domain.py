@@ -1,4 +1,4 @@
-"""The tests' guest as libvirt is told of it."""
+"""Builds the libvirt XML of the VM that the tests run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.paths import ROOT
 
 @cache
 def guest_files() -> Path:
-    """The directory of the test guest's kernel and initramfs, made where it is not there yet."""
+    """Return the directory with the VM's kernel and initramfs, and build them if they are missing."""
     script = ROOT / "scripts" / "guest"
     done = subprocess.run([str(script)], capture_output=True, text=True, timeout=280, check=False)
     assert done.returncode == 0, f"scripts/guest\n{done.stdout}{done.stderr}"
@@ -24,10 +24,11 @@ def guest_files() -> Path:
 
 @dataclass(frozen=True)
 class Nic:
-    """One NIC of a guest. net: what the guest gives it ('10.1.0.5/24,10.1.0.1').
+    """One NIC of a VM.
 
-    source: of kind bridge, a Linux or, with `openvswitch`, an Open vSwitch bridge; of kind network, its name.
-    offload: the guest may leave checksums to the host, as it may by default.
+    `net` has the address and the gateway that the guest configures, such as '10.1.0.5/24,10.1.0.1'.
+    `source` names a libvirt network or a bridge, depending on `kind`. The bridge is a Linux bridge unless
+    `openvswitch` is set. With `offload`, the guest may leave checksums to the host, as is libvirt's default.
     """
 
     mac: str
@@ -52,7 +53,7 @@ class Nic:
 
 
 def domain(name: str, nics: Sequence[Nic], console: str, more: str = "", domain_type: str = "qemu") -> str:
-    """Its XML. console: where QEMU serves the first serial port. more: further devices.
+    """Return the XML of a VM whose serial port is the socket `console`, with the further devices in `more`.
 
     The domain type `qemu` emulates the processor. With `kvm`, libvirt also uses vhost-net for the NICs.
     """
