@@ -38,13 +38,12 @@ from operator import sub
 from pathlib import Path
 from typing import Any
 
-import ovn
-from estate import NAME, document, file_text, rules
-from site_parts import Site, site
-from stand_ins import BRIDGE
-from usage import cpu_seconds, resident_kb
-from watch import END, watched
-
+from scripts.bench.helpers.estate import NAME, document, file_text, rules
+from scripts.bench.helpers.site_parts import Site, site
+from scripts.bench.helpers.stand_ins import BRIDGE
+from scripts.bench.helpers.usage import cpu_seconds, resident_kb
+from scripts.bench.helpers.watch import END, watched
+from scripts.bench.peers import ovn
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange

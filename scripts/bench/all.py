@@ -1,9 +1,9 @@
 """Run the benchmarks, and print the table of docs/reference/performance.md as Markdown.
 
-    scripts/bench/all                    Run all benchmarks. This takes 7 to 11 minutes on two idle cores.
-    scripts/bench/all --write FILE       Also replace the table in FILE.
-    scripts/bench/all --only flows acl   Run only these benchmarks. --write keeps the other rows.
-    scripts/bench/all --record           Record the ratios of small runs, which the tests compare with.
+    scripts/bench/run all                    Run all benchmarks. This takes 7 to 11 minutes on two idle cores.
+    scripts/bench/run all --write FILE       Also replace the table in FILE.
+    scripts/bench/run all --only flows acl   Run only these benchmarks. --write keeps the other rows.
+    scripts/bench/run all --record           Record the ratios of small runs, which the tests compare with.
 
 The progress is printed to standard error.
 """
@@ -20,13 +20,12 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import small
-from rows import ARGUMENTS, ROWS, Row
-from run import Failed, run
-
+from scripts.bench.results import small
+from scripts.bench.results.rows import ARGUMENTS, ROWS, Row
+from scripts.bench.results.run import Failed, run
 from vswitchctl import __version__
 
-BEGIN = "<!-- scripts/bench/all writes from here -->"
+BEGIN = "<!-- scripts/bench/run all writes from here -->"
 END = "<!-- to here -->"
 HEAD = "| Measurement | Benchmark | vswitchctl | Other tool | Floor |\n" + "| --- " * 5 + "|\n"
 

@@ -33,11 +33,11 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from estate import NAME, estate, rules
-from site_parts import Site, site
-from stand_ins import BRIDGE
-from usage import resident_kb
 
+from scripts.bench.helpers.estate import NAME, estate, rules
+from scripts.bench.helpers.site_parts import Site, site
+from scripts.bench.helpers.stand_ins import BRIDGE
+from scripts.bench.helpers.usage import resident_kb
 from vswitchctl.api_client.client import Client
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology

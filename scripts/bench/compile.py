@@ -23,9 +23,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from estate import NETWORKS, RULES, estate, stored
-from stand_ins import BRIDGE
-
+from scripts.bench.helpers.estate import NETWORKS, RULES, estate, stored
+from scripts.bench.helpers.stand_ins import BRIDGE
 from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, with_placeholder_ofports
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.resources import Facts

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measure the transfer of a port's 10, 1,000 or 10,000 connections from one Open vSwitch to another.
 
 Both switches are private and use the userspace datapath. Three quarters of the connections are TCP, and half
@@ -26,8 +25,6 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from tests.support.switch.instances import Ovs, host_namespace, open_vswitch
 from vswitchctl.drivers.conntrack.select import (

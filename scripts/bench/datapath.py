@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Count the recirculations, conntrack lookups and upcalls of TCP packets, beside OVN with the same rules.
 
 All cases share one bridge. tests/support/switch/datapath_work.py defines the counts, which come from the
-statistics of the datapath. OVN is compared if it is installed, or with `scripts/bench/datapath --with-ovn`.
+statistics of the datapath. OVN is compared if it is installed, or with the option --with-ovn.
 
 Each ratio compares a handshake's passes through the datapath with its passes in the case `switch`.
 The last line is one JSON object.
@@ -12,17 +11,13 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
-import ovn
-from datapath_ovn import running_ovn
-
+from scripts.bench.peers import ovn
+from scripts.bench.peers.datapath_ovn import running_ovn
 from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import running
 from tests.support.scenarios.packet_paths import CASES, Case, topology

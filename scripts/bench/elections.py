@@ -27,9 +27,9 @@ from functools import partial
 from pathlib import Path
 
 import httpx
-import site_topology
-from usage import cpu_seconds, processes_beside
 
+from scripts.bench.helpers import site_topology
+from scripts.bench.helpers.usage import cpu_seconds, processes_beside
 from tests.support.api.rest import rest
 from tests.support.lab.labs import Lab
 from tests.support.waiting import until

@@ -26,10 +26,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from dummy_switch import Switch
-from stand_ins import BRIDGE
-from usage import cpu_seconds
-
+from scripts.bench.helpers.dummy_switch import Switch
+from scripts.bench.helpers.stand_ins import BRIDGE
+from scripts.bench.helpers.usage import cpu_seconds
 from tests.support.compiled_parts import ofctl_text
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT

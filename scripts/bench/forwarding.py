@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compare throughput and connection rates with plain Open vSwitch and with hand-written flows.
 
 A lab of two hosts has our bridges and the peers of forwarding_peers.py, all on the userspace datapath. In
@@ -27,7 +26,6 @@ import argparse
 import json
 import math
 import os
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -36,11 +34,8 @@ from statistics import median
 from typing import NamedTuple
 from unittest.mock import patch
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
-from forwarding_peers import add_peers
-from tcp_rates import connection_rate, throughput
-
+from scripts.bench.helpers.tcp_rates import connection_rate, throughput
+from scripts.bench.peers.forwarding_peers import add_peers
 from tests.support.lab.labs import Lab
 from tests.support.lab.releases import installed
 from tests.support.traffic.tcp_path import TcpPath, tcp_path

@@ -34,15 +34,12 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
-import ovn
-from full_host_domains import Domains, Vm, for_each
-from full_host_ovn import OvnHost
-from full_host_pings import Pings, add_neighbours, probe_namespace
-from moving import Pauses
-from usage import cpu_seconds, resident_kb
-
+from scripts.bench.helpers.full_host_domains import Domains, Vm, for_each
+from scripts.bench.helpers.full_host_pings import Pings, add_neighbours, probe_namespace
+from scripts.bench.helpers.moving import Pauses
+from scripts.bench.helpers.usage import cpu_seconds, resident_kb
+from scripts.bench.peers import ovn
+from scripts.bench.peers.full_host_ovn import OvnHost
 from tests.support.migration.guests import GuestLab
 from tests.support.waiting import until
 from vswitchctl.lab.lab import API_SOCKET

@@ -34,8 +34,8 @@ from random import Random
 from typing import Any
 
 import httpx
-from usage import resident_kb
 
+from scripts.bench.helpers.usage import resident_kb
 from tests.support.api.rest import rest
 from tests.support.lab.labs import Lab
 from tests.support.soak import documents, edits, steps

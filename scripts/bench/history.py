@@ -21,9 +21,8 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
-from assertions import NETWORKS, topology
-from estate import file_text
-
+from scripts.bench.assertions import NETWORKS, topology
+from scripts.bench.helpers.estate import file_text
 from vswitchctl.changes.past.service import HistoryService
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest

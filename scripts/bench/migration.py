@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compare a live migration under traffic with vswitchctl and with a usual setup of Open vSwitch.
 
 A lab has two hypervisors with libvirt and QEMU, and a third host with the VM's peer. In each round,
@@ -40,11 +39,19 @@ from rich.box import SIMPLE_HEAD
 from rich.console import Console
 from rich.table import Table
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
-import plain
-from moving import ADDRESS, HERE, KINDS, PEER, PROBE_MS, TRANSLATED, Move, Pauses, Way, at_peer, moved
-
+from scripts.bench.helpers.moving import (
+    ADDRESS,
+    KINDS,
+    PEER,
+    PROBE_MS,
+    TRANSLATED,
+    Move,
+    Pauses,
+    Way,
+    at_peer,
+    moved,
+)
+from scripts.bench.peers import plain
 from tests.support.migration.guests import GuestLab
 
 WAYS = {
@@ -72,7 +79,7 @@ def declare_others(lab: GuestLab, count: int) -> None:
 
 def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence[Move]]:
     """Run the migrations, and return them by the name of their setup."""
-    lab = GuestLab(HERE / "migration.yaml")
+    lab = GuestLab(Path(__file__).with_suffix(".yaml"))
     found: dict[str, list[Move]] = {name: [] for name in WAYS}
     with screen.status("two hypervisors and a third host start") as status:
         try:
@@ -176,7 +183,7 @@ def figures(found: Mapping[str, Sequence[Move]]) -> dict[str, float]:
 
 def switch_phase() -> float:
     """Return the milliseconds that the benchmark `conntrack` measures for a VM's pause."""
-    argv = [sys.executable, str(HERE / "conntrack.py"), "--rounds", "3"]
+    argv = [sys.executable, "-m", "scripts.bench.conntrack", "--rounds", "3"]
     done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=True)
     return float(json.loads(done.stdout.splitlines()[-1])["figures"]["last_ms_10000"])
 

@@ -29,11 +29,11 @@ from pathlib import Path
 
 import yaml
 from playwright.sync_api import Browser, sync_playwright
-from scale import running, settings_of, until
-from site_topology import WEB_PORTS, file_text
-from usage import resident_kb
-from worlds import Database, database, select, store_topology
 
+from scripts.bench.helpers.site_topology import WEB_PORTS, file_text
+from scripts.bench.helpers.usage import resident_kb
+from scripts.bench.helpers.worlds import Database, database, select, store_topology
+from scripts.bench.scale import running, settings_of, until
 from vswitchctl.daemon import launch
 from vswitchctl.settings import Settings
 from vswitchctl.topology.loading.plain_data import load_data

@@ -14,8 +14,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 
-from assertions import node_write, rules, topology
-
+from scripts.bench.assertions import node_write, rules, topology
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, PolicyRequest

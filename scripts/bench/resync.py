@@ -34,9 +34,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from usage import cpu_seconds
-from watch import watched
-
+from scripts.bench.helpers.usage import cpu_seconds
+from scripts.bench.helpers.watch import watched
 from tests.support.traffic.stream import End, Result, streaming
 from vswitchctl.api_client.client import Client
 from vswitchctl.daemon import launch

@@ -34,9 +34,9 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from usage import resident_kb
-from worlds import HOSTS, PORTS, Database, database, select, store, world
 
+from scripts.bench.helpers.usage import resident_kb
+from scripts.bench.helpers.worlds import HOSTS, PORTS, Database, database, select, store, world
 from vswitchctl.api_client.client import Client
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measure how fast a busy interface opens TCP connections while two tenants share the kernel datapath.
 
 The interface has a stateful ACL. For each value of the setting connection_limits, it first opens --open UDP
@@ -15,9 +14,6 @@ import argparse
 import json
 import sys
 import time
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from tests.support.commands import run
 from tests.support.daemon.appctl import appctl

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Throughput of a router with `through_host`, beside a Linux bridge with masquerading in the same run.
 
 Both clients are namespaces on this host, and send to one server behind the host's NIC. Each ratio is the
@@ -10,12 +9,9 @@ from __future__ import annotations
 import argparse
 import json
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 from statistics import median
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from tests.support.commands import run
 from tests.support.daemon.stack import started

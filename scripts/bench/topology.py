@@ -27,8 +27,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from usage import cpu_seconds, kernel_seconds
-
+from scripts.bench.helpers.usage import cpu_seconds, kernel_seconds
 from vswitchctl.api_client.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology

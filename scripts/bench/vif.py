@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measure the time from a VM's new TAP device to the flows of its port, among 500 other ports.
 
 A private libvirtd repeatedly starts a paused domain and destroys it, on the userspace datapath. The benchmark
@@ -34,18 +33,14 @@ import queue
 import re
 import statistics
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import ovn
-from usage import cpu_seconds, processes_beside
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
-
+from scripts.bench.helpers.usage import cpu_seconds, processes_beside
+from scripts.bench.peers import ovn
 from tests.support.vms.domain import Nic
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, hypervisor
 from tests.support.waiting import until

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import sys
-from pathlib import Path
-
 import pytest
 
-BENCH = Path(__file__).parents[2] / "scripts/bench"
-sys.path.append(str(BENCH))
-
-from small import BOUNDS, off  # noqa: E402
+from scripts.bench.results.small import BOUNDS, off
+from tests.support.commands import run
+from tests.support.paths import ROOT
 
 ELSEWHERE = {"migration"}
-"""tests/migration/test_quickstart.py holds it to its ratio: there the two hypervisors run already."""
+"""tests/migration/test_quickstart.py checks this ratio, because it runs the benchmark anyway."""
 
 
 def test_every_benchmark_has_a_small_size_and_ratios() -> None:
-    commands = {path.name for path in BENCH.iterdir() if path.is_file() and os.access(path, os.X_OK)}
+    commands = set(run(str(ROOT / "scripts/bench/run"), "--list").split())
     assert BOUNDS.keys() == commands - {"all"}
     assert all(bound["ratios"] for bound in BOUNDS.values())
 

@@ -49,7 +49,7 @@ def test_quickstart_shows_what_a_migration_costs_and_leaves_nothing() -> None:
     for way in ("a floating IP", "source NAT", "a port forward"):
         assert rows[f"through {way}"][:2] == ["–", "1 of 1"]
     assert rows["duplicate packets"][1] == "0"
-    recorded = json.loads((ROOT / "scripts/bench/small.json").read_text())["migration"]["ratios"]
+    recorded = json.loads((ROOT / "scripts/bench/results/small.json").read_text())["migration"]["ratios"]
     far = FAR * recorded["pause_vs_plain"]
     assert pause_vs_plain(rows) <= far or pause_vs_plain(moved()) <= far
     until(lambda: not added(before), f"nothing of it is left: {added(before)}")

@@ -54,8 +54,8 @@ def translated(hosts: GuestLab, **keys: Any) -> str:
 @contextmanager
 def outside(site: Site, address: str) -> Iterator[None]:
     """A machine that sends to the guest, by what the guest opened and by a connection to this address."""
-    program = str(ROOT / "scripts/bench/outside.py")
-    with site.process("ip", "netns", "exec", "world", sys.executable, program, address, "8080") as running:
+    program = ("env", f"PYTHONPATH={ROOT}", sys.executable, "-m", "scripts.bench.helpers.outside")
+    with site.process("ip", "netns", "exec", "world", *program, address, "8080") as running:
         assert running.stdout is not None and running.stdout.readline() == "ready\n"
         try:
             yield

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import multiprocessing
 import re
-import sys
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
-import pytest
-
+from scripts.bench.helpers.estate import NAME, estate, rules
+from scripts.bench.helpers.site_parts import site
 from tests.support.api.many_clients import Answer, ask_until
-from tests.support.paths import ROOT
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.operations import OperationState
@@ -32,17 +29,6 @@ GROWTH_MB = 256
 """One read of the switch is shared and let go: it takes some 50 MB. Sixty at once would take gigabytes."""
 
 
-@pytest.fixture
-def parts(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
-    """The benches' daemon, whose ports are numbers: devices of so many would take ovs-vswitchd hours."""
-    monkeypatch.syspath_prepend(str(ROOT / "scripts" / "bench"))
-    import site_parts
-
-    yield site_parts
-    for name in ("site_parts", "dummy_switch", "estate", "stand_ins"):
-        sys.modules.pop(name, None)
-
-
 def memory(pid: int, what: str) -> int:
     """A process' VmRSS or VmHWM in MB."""
     found = re.search(rf"^{what}:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
@@ -55,8 +41,7 @@ def apply(running: Any, topology: Topology) -> None:
     assert operation.state is OperationState.DONE, operation.errors
 
 
-def test_all_are_answered_with_the_old_rule_or_the_new_one(parts: Any) -> None:
-    from estate import NAME, estate, rules
+def test_all_are_answered_with_the_old_rule_or_the_new_one() -> None:
 
     old = estate(PORTS)
     rule = len(rules(3))
@@ -72,7 +57,7 @@ def test_all_are_answered_with_the_old_rule_or_the_new_one(parts: Any) -> None:
     with (
         spawn.Manager() as shared,
         ProcessPoolExecutor(1, mp_context=spawn) as pool,
-        parts.site() as running,
+        site() as running,
     ):
         apply(running, old)
         assert running.client.hosts()[0].flows > 100_000

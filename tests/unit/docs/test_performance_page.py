@@ -1,17 +1,12 @@
-"""The page with the benchmarks' figures has the rows that `scripts/bench/all` prints."""
+"""The page with the benchmarks' figures has the rows that `scripts/bench/run all` prints."""
 
 from __future__ import annotations
 
-import sys
-
 import pytest
 
+from scripts.bench.all import END, HEAD, kept, line, written
+from scripts.bench.results.rows import ARGUMENTS, ROWS
 from tests.support.paths import ROOT
-
-sys.path.append(str(ROOT / "scripts/bench"))
-
-from all import END, HEAD, kept, line, written
-from rows import ARGUMENTS, ROWS
 
 PAGE = (ROOT / "docs/reference/performance.md").read_text()
 
@@ -42,7 +37,7 @@ def test_a_peer_that_is_not_installed_is_shown_as_a_dash() -> None:
 
 def test_every_row_has_a_benchmark_that_runs() -> None:
     assert {row.bench for row in ROWS} == ARGUMENTS.keys()
-    assert all((ROOT / "scripts/bench" / name).exists() for name in ARGUMENTS)
+    assert all((ROOT / f"scripts/bench/{name}.py").exists() for name in ARGUMENTS)
 
 
 def test_another_table_takes_the_place_of_the_last_one() -> None:

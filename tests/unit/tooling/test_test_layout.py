@@ -19,7 +19,7 @@ def is_forbidden(name):
 
 
 def test_test_code_is_imported_from_the_support_package_only():
-    files = [*(ROOT / "tests").rglob("*.py"), *(ROOT / "scripts/bench").glob("*.py")]
+    files = [*(ROOT / "tests").rglob("*.py"), *(ROOT / "scripts/bench").rglob("*.py")]
     assert Path(__file__) in files
     forbidden = [(str(file), name) for file in files for name in imported_names(file) if is_forbidden(name)]
     assert forbidden == []

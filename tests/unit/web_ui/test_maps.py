@@ -13,7 +13,7 @@ import pytest
 import yaml
 from playwright.sync_api import Page, expect
 
-from scripts.bench.site_topology import WEB_PORTS, file_text
+from scripts.bench.helpers.site_topology import WEB_PORTS, file_text
 from tests.support.api.memory_service import Stored
 from tests.support.api.served_tls import ServedTls
 from tests.support.browser import assert_accessible, rows, save_screenshot, show

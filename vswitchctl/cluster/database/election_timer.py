@@ -2,7 +2,7 @@
 
 ovsdb-server has one thread, and sends no heartbeats while it processes a large transaction or encodes the
 database for a client. A longer timer prevents needless elections, but delays the replacement of a dead
-leader. `scripts/bench/elections` measures the stalls.
+leader. `scripts/bench/run elections` measures the stalls.
 """
 
 from __future__ import annotations
