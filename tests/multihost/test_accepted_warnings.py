@@ -115,6 +115,26 @@ def test_a_host_of_the_previous_release_has_its_warning_accepted(
         until(lambda: shows(lab, "hv1", FOREIGN_PORT, "status"), "status warns about the port")
         accept(lab, "ports", "hv2")
         assert not shows(lab, "hv1", FOREIGN_PORT, "status")
-        assert shows(lab, "hv2", "Needs attention: ports on hv2", "status")
+        until(lambda: not shows(lab, "hv2", FOREIGN_PORT, "status"), "the older host hides its warning")
+
+        lab.run(
+            "hv1",
+            "ovs-vsctl",
+            "add-port",
+            "br-1",
+            "newer",
+            "--",
+            "set",
+            "Interface",
+            "newer",
+            "type=internal",
+        )
+        until(
+            lambda: shows(lab, "hv2", "port newer", "status"), "the older host reads the newer one's warning"
+        )
+        accept(lab, "ports", "hv1")
+        until(
+            lambda: not shows(lab, "hv2", "port newer", "status"), "the older host reads the new acceptance"
+        )
         lab.run("hv2", "vswitchctl", "restart")
-        assert states(lab, "hv2") == {("ports", "hv2"): "accepted"}
+        assert states(lab, "hv2") == {("ports", "hv1"): "accepted", ("ports", "hv2"): "accepted"}

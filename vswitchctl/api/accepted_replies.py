@@ -14,7 +14,7 @@ def plan_with_acceptances(plan: PlanView, acceptances: Acceptances) -> PlanView:
     accepted = []
     for warning in sorted(plan.warning_details, key=lambda warning: rank(warning.code)):
         key = WarningKey(warning.code, plan.topology, warning.entity)
-        reason = accepted_reason(acceptances, key, warning.message)
+        reason = accepted_reason(acceptances, key, warning)
         if reason:
             accepted.append(warning.model_copy(update={"accepted": reason}))
         else:
@@ -32,4 +32,4 @@ def _mark_nic(nic: NicView, acceptances: Acceptances) -> NicView:
     if nic.warning is None:
         return nic
     key = WarningKey(nic.warning.code, nic.topology, nic.entity)
-    return nic.model_copy(update={"accepted": accepted_reason(acceptances, key, nic.warning.message)})
+    return nic.model_copy(update={"accepted": accepted_reason(acceptances, key, nic.warning)})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from vswitchctl.intent.tokens.commands import covering_scopes
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import tenant_name
@@ -30,6 +31,7 @@ def with_token_warnings(
             code="tokens-revoked",
             message=f"deleting tenant '{tenant}' revokes its API tokens, unless they also cover another "
             "topology. A rollback does not bring them back, so you would have to create new ones",
+            concern=concerning("tenant", tenant),
         )
         for tenant in sorted(deleted)
         if scopes & covering_scopes(stored.topology.name, tenant)

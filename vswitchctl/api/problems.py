@@ -159,7 +159,9 @@ def _finding(finding: object) -> dict[str, Any]:
     if isinstance(finding, BaseModel):
         return finding.model_dump(mode="json")
     if dataclasses.is_dataclass(finding) and not isinstance(finding, type):
-        return dataclasses.asdict(finding)
+        fields = dataclasses.asdict(finding)
+        fields.pop("concern", None)  # Released clients drop the place of a finding that has an unknown field.
+        return fields
     return {"message": str(finding)}
 
 

@@ -6,6 +6,7 @@ from fastapi import Request
 
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.entities import DocumentFindingView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.warnings import VALIDATION
 from vswitchctl.topology.accepted_findings import without_accepted
@@ -20,7 +21,8 @@ def request_findings(request: Request) -> tuple[str, ...]:
 def with_findings(plan: PlanView, request: Request, submitted: Topology) -> PlanView:
     """Add the findings to a plan, and mark the warnings that the validation of the document also gives."""
     unaccepted = without_accepted(getattr(request.state, "warnings", ()), plan)
-    plan = plan.model_copy(update={"findings": tuple(map(str, unaccepted))})
+    details = DocumentFindingView.of_all(unaccepted)
+    plan = plan.model_copy(update={"findings": tuple(map(str, unaccepted)), "finding_details": details})
     if not any(warning.code == VALIDATION for warning in plan.warning_details):
         return plan
     findings = request.state.warnings if is_yaml(request) else validate_submitted(submitted)

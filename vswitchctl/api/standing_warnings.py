@@ -18,7 +18,7 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.peer_plans import change_request
 from vswitchctl.changes.proposal import Proposal, ProposedChange, encode_proposal
 from vswitchctl.changes.refuse import validation_warnings
-from vswitchctl.diagnostics.doctor.site_warnings import is_warning, key_of
+from vswitchctl.diagnostics.doctor.site_warnings import as_warning, is_warning, key_of
 from vswitchctl.errors import Conflict, NotFound, VswitchctlError
 from vswitchctl.model.state.acceptances import Acceptance, WarningKey, digest
 from vswitchctl.model.state.hosts import PeerRequest
@@ -43,8 +43,7 @@ class StandingWarnings:
     def __init__(self, host: Host, peers: Peers, compared: Iterable[FindingView]) -> None:
         self._host = host
         self._peers = peers
-        self._texts = defaultdict[WarningKey, dict[str, str]](dict)
-        """Maps the digest of each message of a warning to its whole text."""
+        self._warnings = defaultdict[WarningKey, list[WarningView]](list)
         self._faults = set[WarningKey]()
         self._unknown = dict[str, str]()
         self._add_findings(compared)
@@ -54,14 +53,14 @@ class StandingWarnings:
 
     def view(self) -> StandingWarningsView:
         acceptances = self._host.store.acceptances()
-        keys = self._texts.keys() | acceptances.keys()
+        keys = self._warnings.keys() | acceptances.keys()
         views = [self._describe(key, acceptances.get(key)) for key in keys]
         views.sort(key=lambda view: (rank(view.code), view.code, view.object))
         return StandingWarningsView(warnings=tuple(views), unknown=self._unknown)
 
     def accept(self, request: AcceptRequest) -> StandingWarningsView:
         """Accept the selected warnings as they are now. Raises NotFound, and Conflict for a fault."""
-        known = self._texts.keys() | self._faults
+        known = self._warnings.keys() | self._faults
         keys = _select(known, request, "the site has no warning", self._unknown)
         faulty = sorted(key.object for key in keys if key in self._faults)
         if faulty:
@@ -69,15 +68,28 @@ class StandingWarnings:
                 f"'{request.code}' is a fault of {list_some(faulty)}, and a fault cannot be accepted",
                 "to see its remedy, run 'vswitchctl status' or 'vswitchctl warning list'",
             )
-        now = datetime.now(UTC).replace(microsecond=0)
-        accept = partial(Acceptance, reason=request.reason, by=ACTING.get(), time=now)
-        acceptances = [accept(key=key, facts=frozenset(self._texts[key])) for key in keys]
+        acceptances = [self._accept(key, request.reason) for key in keys]
         self._host.store.change_acceptances(acceptances)
         views = tuple(self._describe(acceptance.key, acceptance) for acceptance in acceptances)
         return StandingWarningsView(warnings=views, unknown=self._unknown)
 
+    def _accept(self, key: WarningKey, reason: str) -> Acceptance:
+        warnings = self._warnings[key]
+        concerns = {warning.concern for warning in warnings}
+        return Acceptance(
+            key=key,
+            concerns=() if None in concerns else tuple(filter(None, concerns)),
+            facts=frozenset(digest(warning.message) for warning in warnings),
+            reason=reason,
+            by=ACTING.get(),
+            time=datetime.now(UTC).replace(microsecond=0),
+        )
+
     def _describe(self, key: WarningKey, acceptance: Acceptance | None) -> StandingWarningView:
-        texts = self._texts.get(key, {})
+        warnings = self._warnings.get(key, [])
+        texts = dict[str, str]()
+        for warning in warnings:  # `doctor` and a plan can give one message with different remedies.
+            texts.setdefault(warning.message, warning.model_copy(update={"entity": ""}).text)
         view = StandingWarningView(
             code=key.code, object=key.object, state="open", texts=tuple(texts.values())
         )
@@ -87,7 +99,7 @@ class StandingWarnings:
             return view
         if not texts:
             state = "absent"
-        elif acceptance.facts.issuperset(texts):
+        elif all(map(acceptance.covers, warnings)):
             state = "accepted"
         else:
             state = "changed"
@@ -109,7 +121,7 @@ class StandingWarnings:
         for finding in findings:
             key = key_of(finding)
             if is_warning(finding):
-                self._add(key, WarningView(code=key.code, message=finding.found, remedy=finding.remedy))
+                self._add(key, as_warning(finding))
             elif finding.level != "ok":
                 self._faults.add(key)
 
@@ -134,7 +146,7 @@ class StandingWarnings:
             self._add(WarningKey(warning.code, name, warning.entity), warning)
 
     def _add(self, key: WarningKey, warning: WarningView) -> None:
-        self._texts[key].setdefault(digest(warning.message), warning.model_copy(update={"entity": ""}).text)
+        self._warnings[key].append(warning)
         if key.code in FAULT_CODES:
             self._faults.add(key)
 

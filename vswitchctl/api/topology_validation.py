@@ -58,8 +58,8 @@ def validation(draft: Draft) -> ValidationView:
     notes = policy_notes(dataclasses.replace(document, sources=draft.sources)) if is_valid else ()
     return ValidationView(
         valid=is_valid,
-        notes=tuple(DocumentFindingView(**dataclasses.asdict(note)) for note in notes),
-        findings=tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in findings),
+        notes=DocumentFindingView.of_all(notes),
+        findings=DocumentFindingView.of_all(findings),
         acls=tuple(AclCostView(acl=cost.name, rules=cost.rules, flows=cost.flows) for cost in costs),
     )
 

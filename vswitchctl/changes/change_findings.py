@@ -18,7 +18,13 @@ _REMOVAL_REMEDY = (
 
 def as_warning(finding: Finding, code: str = VALIDATION) -> WarningView:
     """Return a finding as a warning of a plan, which has no file and no line."""
-    return WarningView(code=code, entity=finding.path, message=finding.message, remedy=finding.remedy)
+    return WarningView(
+        code=code,
+        entity=finding.path,
+        message=finding.message,
+        remedy=finding.remedy,
+        concern=finding.concern,
+    )
 
 
 def locate(issue: Issue, merged: Merged) -> Finding:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.datapath_limits import SCTP_PORTS
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.model.concerns import Concern, concerning
 
 
 def datapath_warnings(topology: Topology, desired: DesiredState, ovs_version: str) -> Iterator[WarningView]:
@@ -28,4 +30,5 @@ def datapath_warnings(topology: Topology, desired: DesiredState, ovs_version: st
                     "endpoint behind a NAT address can reach each SCTP server"
                 ),
                 remedy=SCTP_PORTS.remedy,
+                concern=Concern(),
             )

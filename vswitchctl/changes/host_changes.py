@@ -8,6 +8,7 @@ from vswitchctl.changes.vm_protection import lost_limit_warnings
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.drivers.netlink.displaced_routes import find_displaced_routes
 from vswitchctl.drivers.netns import find_processes
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.meter import supported_meters
@@ -38,6 +39,7 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
                 message="this host's IP addresses and routes move back from port "
                 f"'{change.observed.port}' to device '{device}', and the host's connections pause "
                 "during the move",
+                concern=concerning("to-device"),
             )
             continue
         port = change.desired.port
@@ -62,6 +64,7 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
             entity=change.owner.entity,
             message=move,
             remedy=f"{confirm}. {rename}",
+            concern=concerning("to-port"),
         )
 
 
@@ -98,7 +101,11 @@ def displaced_route_warnings(changes: Iterable[Change], topology: str) -> Iterat
         existing = frozenset() if change.observed is None else change.observed.routes
         for route in find_displaced_routes(str(change.key), change.desired.routes - existing):
             yield WarningView(
-                code="route-displaced", entity=change.owner.entity, message=route.reason, remedy=route.remedy
+                code="route-displaced",
+                entity=change.owner.entity,
+                message=route.reason,
+                remedy=route.remedy,
+                concern=route.concern,
             )
 
 

@@ -51,6 +51,7 @@ from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.topologies.prepared import Basis, Prepared
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent, Stored
@@ -118,7 +119,7 @@ def _new_bridge_warnings(stored: Stored | None, candidate: Stored) -> Iterator[W
     known = set(external_bridges(stored.topology) if stored else ())
     for entity, text in external_bridges(candidate.topology):
         if (entity, text) not in known:
-            yield WarningView(code="external-bridge", entity=entity, message=text)
+            yield WarningView(code="external-bridge", entity=entity, message=text, concern=Concern())
 
 
 def _has_same_fields(old: object, new: object) -> bool:

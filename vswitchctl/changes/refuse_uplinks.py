@@ -74,4 +74,5 @@ def unreachable_address_warnings(
             entity=problem.entity,
             message=problem.reason,
             remedy=problem.remedy,
+            concern=problem.concern,
         )

@@ -85,7 +85,7 @@ class TopologyFiles:
         text = edit_text(before.text, request.edits, before.standalone_nodes)
         standalone = partial(standalone_nodes, former=stored.declared)
         findings = load_yaml(text.removeprefix(BYTE_ORDER_MARK), before.file, standalone).findings
-        views = tuple(DocumentFindingView(**asdict(finding)) for finding in findings)
+        views = DocumentFindingView.of_all(findings)
         return EditedFileView(before=before, text=text, findings=views)
 
     def with_undone(self, plan: PlanView, topology: Topology, *, is_yaml: bool) -> PlanView:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from vswitchctl.compiler.vm_nics import VmNic, running_nic_mtus
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.domains import ObservedDomains, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE
 from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
 
 
@@ -31,12 +31,11 @@ def mtu_warnings(
     is_edit = problems and stored is not None and stored.declared != candidate.declared
     former_problems = set(_too_large_mtus(stored.topology, vms) if stored and is_edit else ())
     for problem in problems:
-        entity, message, remedy = problem
-        if entity not in warned and problem not in former_problems:
-            yield WarningView(code=VM_MTU_TOO_LARGE, entity=entity, message=message, remedy=remedy)
+        if problem.entity not in warned and problem not in former_problems:
+            yield problem
 
 
-def _too_large_mtus(topology: Topology, vms: VmFacts) -> list[tuple[str, str, str]]:
+def _too_large_mtus(topology: Topology, vms: VmFacts) -> list[WarningView]:
     # Examine the individual NICs only if their largest MTU exceeds the MTU of some network.
     largest_mtu = max((vif.mtu for vif in vms.vifs.values()), default=0)
     if not largest_mtu or all(mtu >= largest_mtu for mtu in network_mtus(topology).values()):
@@ -54,20 +53,23 @@ def _changing_mtus(
     for vm, mtu in running_nic_mtus(candidate.topology, domains):
         old_mtu = old_mtus.get(vm.entity, mtu)
         if mtu not in (old_mtu, vm.nic.mtu):
+            way, remedy = _remedy(candidate.topology, vm, mtu, plugged_taps)
             yield WarningView(
                 code="vm-mtu-changes",
                 entity=vm.entity,
                 message=f"the MTU changes from {old_mtu} to {mtu} while VM '{vm.domain.name}' is running. "
                 f"Until the VM uses the new MTU, packets of more than {min(old_mtu, mtu)} bytes "
                 "can be lost",
-                remedy=_remedy(candidate.topology, vm, mtu, plugged_taps),
+                remedy=remedy,
+                concern=concerning(way),
             )
 
 
-def _remedy(topology: Topology, vm: VmNic, mtu: int, plugged_taps: Collection[str]) -> str:
+def _remedy(topology: Topology, vm: VmNic, mtu: int, plugged_taps: Collection[str]) -> tuple[str, str]:
+    """Return the way in which the VM can learn its new MTU, and the advice."""
     if vm.nic.mtu or vm.nic.device not in plugged_taps:
-        return f"write <mtu size='{mtu}'/> in the NIC's XML, then shut the VM down and start it again"
+        return "xml", f"write <mtu size='{mtu}'/> in the NIC's XML, then shut the VM down and start it again"
     interface = vm.node.interfaces.get(vm.nic.mac)
     if interface is not None and topology.networks[interface.network].dhcp is not None:
-        return f"renew the VM's DHCP lease, or set MTU {mtu} in the VM's operating system"
-    return f"set MTU {mtu} in the VM's operating system"
+        return "dhcp", f"renew the VM's DHCP lease, or set MTU {mtu} in the VM's operating system"
+    return "guest", f"set MTU {mtu} in the VM's operating system"

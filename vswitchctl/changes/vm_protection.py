@@ -9,12 +9,14 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vswitchctl.compiler.libvirt_protection import find_unprotected_interfaces, join_sentences
 from vswitchctl.errors import Conflict
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import NicRefusal
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.model.concerns import Concern, concerning
 
 _MAX_LISTED_NICS = 4
 
@@ -43,7 +45,7 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[WarningView
     """Warn about renamed VMs, and about NICs whose protections in libvirt XML are not enforced."""
     for end, lost in find_unprotected_interfaces(here, vms):
         yield WarningView(
-            code="vm-unprotected", entity=f"interfaces/{end}", message=lost.what, remedy=lost.remedy
+            code="vm-unprotected", entity=f"interfaces/{end}", message=lost.what, remedy=lost.remedy, concern=concerning(lost.kind)
         )
     if not vms.names:
         return
@@ -55,6 +57,7 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[WarningView
                     code="vm-renamed",
                     entity=f"nodes/{name}",
                     message=vms.vif(VifKey(node.domain, renamed)).reason,
+                    concern=Concern(),
                 )
 
 
@@ -83,7 +86,12 @@ def disconnected_vm_warnings(
             reason = (refused or {}).get(Section.NODES.id(name))
             if reason:
                 message += f": {reason}"
-            yield WarningView(code="vm-disconnected", entity=Section.NODES.id(name), message=message)
+            yield WarningView(
+                code="vm-disconnected",
+                entity=Section.NODES.id(name),
+                message=message,
+                concern=None if reason else Concern(),
+            )
 
 
 def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[WarningView]:
@@ -102,4 +110,5 @@ def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[War
             "If the VM's XML also has peak and burst values, give them to virsh as --outbound "
             "AVERAGE,PEAK,BURST",
             remedy=f"set the limit again with: {command}",
+            concern=concerning("vm", domain),
         )

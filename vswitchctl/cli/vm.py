@@ -20,7 +20,7 @@ from vswitchctl.cli.common.output import (
 )
 from vswitchctl.cli.vm_address import choose_address
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.warning_kinds import group_by_kind, one_line, wording
+from vswitchctl.model.warning_kinds import group_by_kind, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -138,7 +138,7 @@ def _print_reasons(views: Sequence[VmView], verbose: bool) -> None:
 
 
 def _kind_of_reason(nic: NicView) -> object:
-    return nic.warning.code if nic.warning else (nic.status, wording(nic.reason))
+    return nic.warning.code if nic.warning else (nic.status, nic.code or nic.reason)
 
 
 vm_app.command("address")(choose_address)

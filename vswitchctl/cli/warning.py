@@ -43,7 +43,7 @@ def register(app: typer.Typer) -> None:
 def list_warnings(ctx: typer.Context, json: JsonOption = False) -> None:
     """List the warnings of all hosts and stored topologies, and those that are accepted.
 
-    A 'changed' warning is shown again, because its facts differ from the accepted ones. An 'absent' one is
+    A 'changed' warning is shown again, because it is worse, or about something else. An 'absent' one is
     accepted, but does not occur now.
     """
     from vswitchctl.model.views.accepted_warnings import StandingWarningsView
@@ -75,7 +75,7 @@ def accept(
 ) -> None:
     """Accept a present warning on all hosts, so that only --verbose shows it.
 
-    The warning returns if its facts change. A fault cannot be accepted. Run this command on a member of the
+    The warning returns if it gets worse. A fault cannot be accepted. Run this command on a member of the
     database cluster.
     """
     view = _send(ctx, "accept", code=code, object=name, reason=reason)

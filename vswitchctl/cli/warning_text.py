@@ -5,15 +5,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.model.warning_kinds import first_name, group_by_kind, one_line, rank, wording
+from vswitchctl.model.warning_kinds import group_by_kind, one_line, rank
+from vswitchctl.model.warning_kinds import VALIDATION_PREFIX
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.status import StatusView
     from vswitchctl.model.views.warnings import WarningView
+    from vswitchctl.model.views.entities import DocumentFindingView
+    from vswitchctl.topology.document import Finding
 
 
 def new_warnings(view: PlanView, document: object = None, *, verbose: bool = False) -> list[str]:
@@ -21,13 +24,11 @@ def new_warnings(view: PlanView, document: object = None, *, verbose: bool = Fal
     texts = []
     for warning, text in zip(view.warning_details, view.warnings, strict=True):
         if document is None or not warning.in_document:
-            texts.append((warning, text.removeprefix("topology: warning: ")))
-    return _lines(texts, _kind_in_plan, verbose)
+            texts.append((warning, text.removeprefix(VALIDATION_PREFIX)))
+    return _lines(texts, lambda warning: (warning.code, _kind(warning)), verbose)
 
 
 def status_warnings(view: StatusView, *, verbose: bool) -> list[str]:
-    if not view.warning_details:  # The daemon of release 0.10.0 sends only the names of the checks.
-        return [f"{check}{_on(hosts)}" for check, hosts in view.warning_checks.items()]
     texts = [
         (one, f"{one.code.replace('-', ' ')}{_on(one.hosts)}: {one.text}") for one in view.warning_details
     ]
@@ -35,23 +36,19 @@ def status_warnings(view: StatusView, *, verbose: bool) -> list[str]:
 
 
 def accepted_lines(view: PlanView | StatusView) -> Iterator[str]:
-    for warning in getattr(view, "accepted_warnings", ()):  # The JSON of release 0.10.0 lacks the field.
+    for warning in view.accepted_warnings:
         text = f"{warning.entity}: {warning.message}" if warning.entity else warning.message
         yield f"Accepted: {warning.code}{_on(warning.hosts)}: {text} (because: {warning.accepted})"
 
 
-def finding_lines(findings: Iterable[str], *, verbose: bool) -> list[str]:
-    """Return the lines for the warnings about a file, which have the form 'PLACE: warning: KEY: TEXT'."""
-
-    def kind_of(finding: str) -> str:
-        _, _, rest = finding.partition(": warning: ")
-        key, _, text = rest.partition(": ")
-        return wording(rest if " " in key or not text else text) or finding
-
-    if verbose:
-        return list(findings)
-    groups = group_by_kind(findings, kind_of)
-    return [one_line(first, [other.partition(": ")[0] for other in others]) for first, *others in groups]
+def finding_lines(
+    texts: Iterable[str], details: Sequence[Finding | DocumentFindingView], *, verbose: bool
+) -> list[str]:
+    """Return the lines for the warnings about a file, given the text and the fields of each."""
+    if verbose or not details:  # Allowance for 0.11.0: its plans have only the texts.
+        return list(texts)
+    groups = group_by_kind(zip(details, texts, strict=True), lambda pair: _kind(pair[0]))
+    return [one_line(text, [_place(other) for other, _ in others]) for (_, text), *others in groups]
 
 
 def _lines(
@@ -64,12 +61,18 @@ def _lines(
     return [one_line(text, [_subject(other) for other, _ in others]) for (_, text), *others in groups]
 
 
-def _kind_in_plan(warning: WarningView) -> object:
-    return warning.code, wording(warning.message), wording(warning.remedy)
+def _kind(warning: WarningView | Finding | DocumentFindingView) -> object:
+    """Return what merged warnings have in common. One without facts merges only with its repetitions."""
+    return warning.concern.kind if warning.concern else (warning.message, warning.remedy)
+
+
+def _place(finding: Finding | DocumentFindingView) -> str:
+    return f"{finding.file}:{finding.line}" if finding.line else finding.file
 
 
 def _subject(warning: WarningView) -> str:
-    return warning.entity or first_name(warning.message) or ", ".join(warning.hosts)
+    names = warning.concern.names if warning.concern else ()
+    return warning.entity or ", ".join(names[:1] or warning.hosts)
 
 
 def _on(hosts: Iterable[str]) -> str:

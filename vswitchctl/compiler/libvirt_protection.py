@@ -32,6 +32,7 @@ class LostProtection(NamedTuple):
     `remedy` tells the user how to get the same protection from the topology file.
     """
 
+    kind: str
     what: str
     remedy: str
 
@@ -50,15 +51,15 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProt
     )
     if vif.filter and not interface.acls:
         yield LostProtection(
-            f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acl_remedy
+            "filter", f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acl_remedy
         )
     if vif.isolated and not interface.acls:
-        yield LostProtection("libvirt's port isolation has no effect on Open vSwitch", acl_remedy)
+        yield LostProtection("isolation", "libvirt's port isolation has no effect on Open vSwitch", acl_remedy)
     profile = topology.qos.get(interface.qos or "")
     max_rate = None if profile is None else profile.max_rate
     if vif.outbound and (max_rate is None or max_rate.way(inbound=False) is None):
         yield LostProtection(
-            "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
+            "limit", "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
             (
                 f"add 'qos: NAME' to the interface, and set 'max_rate: {{out: {vif.outbound}kbit}}' in that "
                 "QoS profile"

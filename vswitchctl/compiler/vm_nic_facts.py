@@ -406,6 +406,7 @@ def _vif(host: _Host, domain: Domain, interface: DomainInterface, tap: _Tap | No
         vm=domain.uuid,
         status="pending",
         reason=reason,
+        code="no-tap",
         host_checksum=interface.host_checksum,
         mtu=interface.mtu or DEFAULT_MTU,
         has_default_mtu=not interface.mtu,

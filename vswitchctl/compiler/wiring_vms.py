@@ -303,7 +303,7 @@ def _nic_remark(builder: WiringBuilder, end: str, vif: Vif, lost_warning: str) -
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost_warning)))
     mtu_problem = describe_mtu_problem(builder.topology, end, vif.xml_mtu, builder.mtus)
-    mtu_warning = "; ".join(mtu_problem) if mtu_problem else ""
+    mtu_warning = mtu_problem.text if mtu_problem else ""
     protection_warning = f"{lost_warning} ({NEXT_START_WARNING})" if lost_warning else ""
     reason = join_sentences((vif.reason, mtu_warning, protection_warning))
     return Remark("in-sync", reason) if reason else None

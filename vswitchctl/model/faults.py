@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.views.doctor import Area, FindingView, Level
 from vswitchctl.model.views.health import FAULTS, Blockage, Health, HealthView
@@ -19,6 +20,7 @@ class Fault(NamedTuple):
     - `area` and `check` are the labels in `doctor`. By default, a part's kind determines them.
     - `code` names a warning for `warning accept`. By default, it is derived from `check`.
     - `members` has the addresses of the database servers that the fault concerns.
+    - `concern` has the facts of a warning. Omit it only if the code and the object say everything.
     """
 
     severity: Health
@@ -39,6 +41,7 @@ class Fault(NamedTuple):
     check: str = ""
     code: str = ""
     members: tuple[str, ...] = ()
+    concern: Concern = Concern()
 
     @property
     def is_present(self) -> bool:

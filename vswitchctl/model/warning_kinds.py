@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
@@ -13,6 +12,9 @@ T = TypeVar("T")
 
 VM_MTU_TOO_LARGE: Final = "vm-mtu-too-large"
 MEMBER_UNREACHABLE: Final = "member-unreachable"
+
+VALIDATION_PREFIX: Final = "topology: warning: "
+"""A fixed mark in the API, by which clients of release 0.9.0 recognise a warning of the validation."""
 
 FAULT_CODES: Final = frozenset(
     {
@@ -88,26 +90,10 @@ _RANKS: Final = (FAULT_CODES, _LOST_PROTECTION, _LOST_TRAFFIC, _THREATS)
 
 MAX_NAMED: Final = 5
 
-# An apostrophe inside a word, as in "the VM's", does not begin a quoted name.
-_QUOTED: Final = re.compile(r"(?<!\w)'([^']*)'")
-_WORD: Final = re.compile(r"[\w.:/-]+")
-
 
 def rank(code: str) -> int:
     """Return the key that sorts the most serious warnings first. An unlisted code comes last."""
     return next((position for position, codes in enumerate(_RANKS) if code in codes), len(_RANKS))
-
-
-def wording(message: str) -> str:
-    """Return a message without its quoted names and numbers, in which the warnings of one kind differ."""
-    unquoted = _QUOTED.sub("", message)
-    return _WORD.sub(lambda word: "" if any(map(str.isdigit, word[0])) else word[0], unquoted)
-
-
-def first_name(message: str) -> str:
-    """Return the first quoted name in a message, or '' if it has none."""
-    match = _QUOTED.search(message)
-    return match[1] if match else ""
 
 
 def group_by_kind(warnings: Iterable[T], kind_of: Callable[[T], object]) -> list[list[T]]:

@@ -7,17 +7,25 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
+    from vswitchctl.model.views.warnings import WarningView
     from vswitchctl.topology.document import Finding
 
 
 def without_accepted(findings: Iterable[Finding], plan: PlanView) -> tuple[Finding, ...]:
     """Return the findings that must be shown.
 
-    Expanding a short form can change the key of a finding, so its message suffices if that is unambiguous.
+    Expanding a short form can change the key of a finding, so its facts suffice if they are unambiguous.
     """
-    accepted = getattr(plan, "accepted_warnings", ())  # The JSON of release 0.10.0 lacks the field.
-    exact = {(warning.entity, warning.message) for warning in accepted}
-    messages = {message for _, message in exact} - {warning.message for warning in plan.warning_details}
-    return tuple(
-        one for one in findings if (one.path, one.message) not in exact and one.message not in messages
-    )
+    exact = {(warning.entity, _identify(warning)) for warning in plan.accepted_warnings}
+    anywhere = {facts for _, facts in exact} - set(map(_identify, plan.warning_details))
+
+    def is_accepted(finding: Finding) -> bool:
+        identities = _identify(finding), finding.message  # Allowance for 0.11.0: its plans have no facts.
+        return any(facts in anywhere or (finding.path, facts) in exact for facts in identities)
+
+    return tuple(finding for finding in findings if not is_accepted(finding))
+
+
+def _identify(warning: Finding | WarningView) -> object:
+    concern = warning.concern  # `apply` has this as plain JSON, which cannot be hashed.
+    return (concern.kind, concern.extent, *concern.names) if concern else warning.message

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.topology import Topology
 
 Severity = Literal["error", "warning", "note"]
@@ -25,6 +26,7 @@ class Finding:
     - `path` names the affected key, such as 'nodes.web1.host'. An empty path means the whole file.
     - `message` says what is wrong and why.
     - `remedy` says how to correct the problem.
+    - `concern` has the kind and the facts of the problem, if it has to be told apart from others.
     """
 
     severity: Severity
@@ -33,6 +35,7 @@ class Finding:
     path: str
     message: str
     remedy: str = ""
+    concern: Concern | None = field(default=None, compare=False)
 
     @property
     def place(self) -> str:

@@ -42,6 +42,7 @@ from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.short_forms import expand
+from vswitchctl.model.concerns import Concern, concerning
 
 StandaloneNodes = Callable[[Topology], Iterable[str]]
 """Returns the names of the nodes that were added to a topology outside its file."""
@@ -399,7 +400,9 @@ def _tightened_issues(subject: Subject) -> Iterator[Issue]:
 
 
 def _tightened_warnings(subject: Subject) -> Iterator[Issue]:
-    return (issue._replace(severity="warning") for issue in _tightened_issues(subject))
+    for issue in _tightened_issues(subject):
+        concern = issue.concern or concerning(f"tolerated-{issue.path[-1]}")
+        yield issue._replace(severity="warning", concern=concern)
 
 
 def policy_subject(topology: Topology, stored: Topology) -> Subject:
@@ -414,4 +417,6 @@ def policy_subject(topology: Topology, stored: Topology) -> Subject:
 
 def finding_at(issue: Issue, at: Place) -> Finding:
     """Return a validation error or warning with its file name and line number added."""
-    return Finding(issue.severity, at.file, at.line, path_text(issue.path), issue.message, issue.remedy)
+    return Finding(
+        issue.severity, at.file, at.line, path_text(issue.path), issue.message, issue.remedy, issue.concern
+    )

@@ -30,17 +30,16 @@ from vswitchctl.model.state.domains import (
     DomainInterface,
     LibvirtNetwork,
     ObservedDomains,
+    Vif,
     VifKey,
     VmFacts,
 )
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.state.joined_nics import libvirt_names, network_bridge
+from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names, network_bridge
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, Topology, Vm
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
-from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import describe_mtu_problem, network_mtus
@@ -186,7 +185,7 @@ class _RefusedNic(NamedTuple):
 
     domain_uuid: str
     owner: Owner
-    reason: str
+    refusal: NicRefusal
 
 
 class _VmSnapshot:
@@ -237,9 +236,9 @@ class _VmSnapshot:
         has_unique_name = self._names[domain.name] == 1
         names = dict.fromkeys((domain.name, domain.uuid)) if has_unique_name else [domain.uuid]
         for name in names:
-            for mac, declared in self._declared_by_domain.get(name, {}).items():
+            for mac in self._declared_by_domain.get(name, {}):
                 if mac not in present_macs:
-                    nics.append(_absent_nic_view(mac, declared, states))
+                    nics.append(self._absent_nic(VifKey(name, mac), states))
         return VmView(
             domain=domain.name,
             uuid=domain.uuid,
@@ -256,9 +255,12 @@ class _VmSnapshot:
             # A joined VM that libvirt lacks has left this host, which keeps its record for a while.
             has_left = isinstance(declared.interface, JoinedInterface) and not self.domains.silent
             if key.domain not in self.facts.domains and not has_left:
-                absent.setdefault(key.domain, []).append(_absent_nic_view(key.mac, declared, states))
+                absent.setdefault(key.domain, []).append(self._absent_nic(key, states))
         for name, nics in absent.items():
             yield VmView(domain=name, nics=tuple(nics))
+
+    def _absent_nic(self, key: VifKey, states: Statuses) -> NicView:
+        return _declared_nic(NicView(mac=key.mac), self.declared[key], states, self.facts.vif(key))
 
     def _nic(
         self, domain: Domain, interface: DomainInterface, states: Statuses, addresses: Addresses | None
@@ -280,7 +282,7 @@ class _VmSnapshot:
         )
         if declared is None:
             return self._with_refusal(view, domain)
-        view = _declared_nic(view, declared, states)
+        view = _declared_nic(view, declared, states, vif)
         return self._with_warning(view, declared, vif.xml_mtu) if view.reason else view
 
     def _with_warning(self, view: NicView, declared: _DeclaredInterface, xml_mtu: int | None) -> NicView:
@@ -288,19 +290,17 @@ class _VmSnapshot:
         topology = self._intent[declared.topology].topology
         if declared.topology not in self._mtus:
             self._mtus[declared.topology] = network_mtus(topology)
-        problem = describe_mtu_problem(topology, declared.end, xml_mtu, self._mtus[declared.topology])
-        if problem is None:
+        warning = describe_mtu_problem(topology, declared.end, xml_mtu, self._mtus[declared.topology])
+        if warning is None or view.reason != warning.text:
             return view
-        message, remedy = problem
-        warning = WarningView(code=VM_MTU_TOO_LARGE, message=message, remedy=remedy)
-        return view.model_copy(update={"warning": warning}) if view.reason == warning.text else view
+        return view.model_copy(update={"warning": warning})
 
     def _with_refusal(self, view: NicView, domain: Domain) -> NicView:
         """Return the view, marked as pending with the reason if the NIC's network has refused the NIC."""
-        for uuid, owner, reason in self._refused:
-            if uuid == domain.uuid and view.mac in reason:
-                fields = {"topology": owner.topology, "entity": owner.entity, "reason": reason}
-                return view.model_copy(update={**fields, "status": Status.PENDING})
+        for uuid, owner, refusal in self._refused:
+            if uuid == domain.uuid and view.mac == refusal.mac:
+                fields = {"topology": owner.topology, "entity": owner.entity, "reason": str(refusal)}
+                return view.model_copy(update={**fields, "status": Status.PENDING, "code": refusal.code})
         return view
 
     def _find_bridge(self, device: str) -> str:
@@ -356,7 +356,7 @@ def _refused_nics(intent: Intent) -> list[_RefusedNic]:
         for entity, refusal in stored.refused_nics.items():
             node = stored.topology.nodes.get(Section.NODES.name_of(entity))
             if isinstance(node, Vm):
-                refused.append(_RefusedNic(node.domain, Owner(name, entity), str(refusal)))
+                refused.append(_RefusedNic(node.domain, Owner(name, entity), refusal))
     return refused
 
 
@@ -372,7 +372,7 @@ def _bridge_kind(network: LibvirtNetwork) -> Literal["", "openvswitch", "linux-b
     return "openvswitch" if network.virtualport == "openvswitch" else "linux-bridge"
 
 
-def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses) -> NicView:
+def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses, vif: Vif) -> NicView:
     entity = Section.INTERFACES.id(declared.end)
     status, reason = states.of(Owner(declared.topology, entity))
     fields: dict[str, object] = {
@@ -381,11 +381,8 @@ def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses)
         "network": declared.interface.network,
         "status": status,
         "reason": reason,
+        "code": vif.code if reason == vif.reason else "",
     }
     if declared.interface.ip:
         fields |= {"addresses": declared.interface.ip, "addresses_from": "topology"}
     return view.model_copy(update=fields)
-
-
-def _absent_nic_view(mac: str, declared: _DeclaredInterface, states: Statuses) -> NicView:
-    return _declared_nic(NicView(mac=mac), declared, states)

@@ -9,14 +9,17 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served
 from vswitchctl.changes.refuse import validation_warnings
 from vswitchctl.cli.warning_text import finding_lines, new_warnings
-from vswitchctl.cluster.database.faults import faults
-from vswitchctl.diagnostics.doctor.site_warnings import is_planned
+from vswitchctl.cluster.database.faults import faults, find_local_faults
+from vswitchctl.diagnostics.doctor.site_warnings import is_planned, mark_accepted
+from vswitchctl.model.concerns import Concern, concerning
+from vswitchctl.model.state.acceptances import Acceptance
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.vms import NicView, VmView
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.topology.document import Finding
 
 TOO_LARGE = "the VM's NIC has MTU 1500, but network 'web' supports only MTU {}"
 
@@ -157,7 +160,12 @@ def test_a_plan_hides_only_the_accepted_warning_of_its_file(cli, api, monkeypatc
 
 def test_a_plan_merges_only_the_warnings_that_say_the_same():
     changing = [
-        WarningView(code="vm-mtu-changes", entity=f"interfaces/{vm}", message=f"the MTU of VM '{vm}' is 1300")
+        WarningView(
+            code="vm-mtu-changes",
+            entity=f"interfaces/{vm}",
+            message=f"the MTU of VM '{vm}' is 1300",
+            concern=concerning("dhcp"),
+        )
         for vm in "abcdefgh"
     ]
     opening = [
@@ -171,8 +179,61 @@ def test_a_plan_merges_only_the_warnings_that_say_the_same():
 
 
 def test_different_warnings_about_a_file_keep_their_lines():
-    findings = ["a.yaml:3: warning: nodes.a: it has no link; add one", "a.yaml: warning: the file is odd"]
-    assert finding_lines(findings, verbose=False) == findings
+    findings = [
+        Finding("warning", "a.yaml", 3, "nodes.a", "it has no link", "add one", concerning("unlinked")),
+        Finding("warning", "a.yaml", 0, "", "the file is odd"),
+        Finding("warning", "a.yaml", 0, "", "the file is old"),
+    ]
+    texts = list(map(str, findings))
+    assert finding_lines(texts, findings, verbose=False) == texts
+
+
+def low_disk(mebibytes):
+    cluster = ClusterView(
+        kind="cluster", state="", writable=True, members=(), size=0, schema_version="", free=mebibytes * 2**20
+    )
+    (fault,) = find_local_faults(cluster)
+    return fault._replace(check="disk").as_finding()
+
+
+def modules(*names, kind="modules", found="modules are missing"):
+    return warning("modules", found, concern=concerning(kind, *names))
+
+
+@pytest.mark.parametrize(
+    ("accepted", "later", "state"),
+    [
+        (low_disk(40), low_disk(55), "accepted"),
+        (low_disk(40), low_disk(39), "accepted"),
+        (low_disk(40), low_disk(30), "changed"),
+        (modules("a", "b"), modules("b", found="other words"), "accepted"),
+        (modules("a", "b"), modules("b", "c"), "changed"),
+        (modules("a"), modules("a", kind="other"), "changed"),
+        # A host of release 0.11.0 states no facts.
+        (warning("modules", "modules are missing"), modules("a"), "accepted"),
+        (warning("modules", "other words"), modules("a"), "changed"),
+        (modules("a"), warning("modules", "modules are missing"), "accepted"),
+        (modules("a"), warning("modules", "other words"), "changed"),
+    ],
+)
+def test_an_acceptance_ends_only_if_the_facts_get_worse_or_differ(cli, api, accepted, later, state):
+    api.service.findings = (accepted,)
+    assert cli.run("warning", "accept", accepted.check, "--reason", "known").code == 0
+    api.service.findings = (later,)
+    assert list(states(cli).values()) == [state]
+    assert len(attention(cli)) == (state == "changed")
+
+
+def test_an_acceptance_that_release_0_11_has_stored_still_applies():
+    record = {
+        "key": ["clock", "", "", "hv1"],
+        "facts": ["3f4f633dfc1df536"],
+        "reason": "no NTP",
+        "by": "root",
+        "time": "2027-01-01T00:00:00Z",
+    }
+    stored = Acceptance.model_validate_json(json.dumps(record))
+    assert mark_accepted(warning(host="hv1", concern=Concern()), {stored.key: stored}).accepted == "no NTP"
 
 
 @pytest.mark.parametrize(

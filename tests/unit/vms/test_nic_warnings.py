@@ -18,8 +18,8 @@ from vswitchctl.vms.inventory import _VmSnapshot
 @pytest.mark.parametrize("other_remark", ["", "libvirt's port isolation has no effect on Open vSwitch"])
 def test_the_mtu_is_a_warning_only_without_another_remark(other_remark):
     stored = many_vms.stored("overlay", 2)
-    _, message, remedy = next(find_mtu_problems(stored.topology, lambda _: 9000))
-    reason = join_sentences((f"{message}; {remedy}", other_remark))
+    warning = next(find_mtu_problems(stored.topology, lambda _: 9000))
+    reason = join_sentences((f"{warning.message}; {warning.remedy}", other_remark))
     vm = domain(nic(mac=many_vms.mac(0), mtu=9000), name="vm0")
     snapshot = _VmSnapshot(ObservedDomains((vm,)), netlink({"vnet0": ""}), ovs(), {"t": stored})
     (view,) = snapshot.vm(vm, SimpleNamespace(of=lambda _: (Status.IN_SYNC, reason)), {}).nics
@@ -27,4 +27,4 @@ def test_the_mtu_is_a_warning_only_without_another_remark(other_remark):
     if other_remark:
         assert view.warning is None
     else:
-        assert (view.warning.code, view.warning.message) == ("vm-mtu-too-large", message)
+        assert (view.warning.code, view.warning.message) == ("vm-mtu-too-large", warning.message)

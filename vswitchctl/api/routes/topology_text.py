@@ -56,8 +56,8 @@ def read(text: TopologyText, host: HostDep) -> ReadTopology:
     parsed = (
         TopologyDocument(topology=document.topology, sources=document.sources) if document.topology else None
     )
-    findings = tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in document.findings)
-    notes = tuple(DocumentFindingView(**dataclasses.asdict(note)) for note in policy_notes(document))
+    findings = DocumentFindingView.of_all(document.findings)
+    notes = DocumentFindingView.of_all(policy_notes(document))
     return ReadTopology(document=None if document.errors else parsed, findings=findings, notes=notes)
 
 

@@ -26,7 +26,7 @@ async def warnings(
 async def accept_warning(
     request: Request, wanted: AcceptRequest, host: HostDep, waiting: WaitingDep, compared: ComparedDep
 ) -> StandingWarningsView:
-    """Accept a present warning until its facts change. Only a member of the database cluster can store that.
+    """Accept a present warning until it gets worse. Only a member of the database cluster can store that.
 
     Plans and the status then list the warning under `accepted_warnings`. A fault cannot be accepted.
     """

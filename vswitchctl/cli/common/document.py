@@ -55,7 +55,7 @@ def plan_file(
             if type(error) not in (Unreachable, UserError):
                 raise
         else:
-            print_findings(finding_lines(plan.findings, verbose=verbose))
+            print_findings(finding_lines(plan.findings, plan.finding_details, verbose=verbose))
             return yaml_file, plan
     from vswitchctl.model.views.topology import TopologyDocument
     from vswitchctl.topology.accepted_findings import without_accepted
@@ -67,7 +67,7 @@ def plan_file(
         plan = client.plan(document, flows=flows, impact=impact)
         findings = without_accepted(findings, plan)
     finally:
-        print_findings(finding_lines(map(str, findings), verbose=verbose))
+        print_findings(finding_lines(map(str, findings), findings, verbose=verbose))
     return document, plan
 
 

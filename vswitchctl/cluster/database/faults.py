@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from vswitchctl.drivers.host_firewall import describe_opening_ports
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.database import FAILED, ClusterView
 from vswitchctl.model.views.health import Health
@@ -42,6 +43,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
                 f"{cluster.file}. If the disk becomes full, this host will be unable to store changes"
             ),
             "free some space on the disk",
+            concern=concerning("disk", extent=-cluster.free, margin=cluster.free / 10),
         )
     if cluster.state == FAILED:
         others = " ".join(member.address for member in cluster.members if not member.here)
@@ -136,6 +138,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
                     "check the disk load and the network load of the member's host, and run 'vswitchctl "
                     "doctor' on that host"
                 ),
+                concern=concerning("lag", member.address, extent=member.behind, margin=member.behind / 10),
             )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from vswitchctl.compiler.used_uplinks import MANUAL
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -79,4 +80,5 @@ def _report_device_addresses(
                 f"{MANUAL})"
             ),
             entity=Section.NODES.id(name),
+            concern=concerning("device", device, *sorted(host_device.addresses)),
         )

@@ -13,6 +13,7 @@ from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
 from vswitchctl.drivers.libvirt.hooks import HOOK_SOURCE
 from vswitchctl.drivers.libvirt.units import restart_command
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import ObservedDomains
@@ -25,6 +26,7 @@ from vswitchctl.model.views.health import Health
 class _Exposure(NamedTuple):
     """An exposure describes what a VM can reach while the host boots, and how to prevent that access."""
 
+    kind: str
     reachable: str
     remedy: str
 
@@ -61,6 +63,7 @@ def autostart_faults(intent: Intent, domains: ObservedDomains, hooks: HookState)
                 remedy=exposure.remedy,
                 topology=name,
                 entity=vm_nic.entity,
+                concern=concerning(exposure.kind, vm_nic.nic.type, vm_nic.nic.source),
             )
 
 
@@ -72,6 +75,7 @@ def _describe_exposure(vm_nic: VmNic, hooks: HookState) -> _Exposure | None:
     nic = vm_nic.nic
     if vm_nic.own_network is None:
         return _Exposure(
+            "foreign-network",
             "the host" if nic.type == "ethernet" else f"everything on {nic.type} '{nic.source}'",
             "set 'libvirt: true' for the network in the topology file, and use that network as the source of "
             "the NIC in libvirt. Alternatively, start the VM after vswitchctl, and turn autostart off: "
@@ -79,6 +83,7 @@ def _describe_exposure(vm_nic: VmNic, hooks: HookState) -> _Exposure | None:
         )
     if nic.refuses_isolation:
         return _Exposure(
+            "not-isolated",
             f"the other VMs that wait on network '{nic.source}'",
             f"delete <port isolated='no'/> from the NIC's XML: virsh edit {vm_nic.domain.name}",
         )
@@ -86,6 +91,7 @@ def _describe_exposure(vm_nic: VmNic, hooks: HookState) -> _Exposure | None:
         # The order matters, because libvirt starts no network while SELinux forbids an installed hook.
         preparation = f"first {SELINUX_REMEDY}, and then " if hooks.is_denied_by_selinux else ""
         return _Exposure(
+            "no-hook",
             "the host, because the libvirt hook of vswitchctl is missing",
             f"{preparation}install {HOOK_SOURCE} as {' and '.join(hooks.missing)} with mode 755. "
             f"Afterwards, run: {restart_command()}",

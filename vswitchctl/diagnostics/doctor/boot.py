@@ -9,6 +9,7 @@ from vswitchctl.compiler.used_uplinks import MANUAL
 from vswitchctl.drivers.boot_records import BOOT_UNIT, lacks_boot_service
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.drivers.network_configuration import find_misnaming_file, is_configured
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.views.health import Health
@@ -30,6 +31,7 @@ def boot_faults(loop: LoopHandle) -> Iterator[Fault]:
                 "boot, the host may be unreachable until the daemon runs"
             ),
             remedy=f"run 'systemctl enable {BOOT_UNIT}'. If that service is not installed, see {MANUAL}",
+            concern=concerning("shared", *nics),
         )
 
 
@@ -41,6 +43,7 @@ def _check_configuration(nic: str) -> Iterator[Fault]:
         yield warning(
             reason=f"{file} takes '{port}' for the physical NIC, so the host has no address after a reboot",
             remedy=f"keep 'match' and 'set-name' under '{nic}', and move the rest to '{port}'. See {MANUAL}",
+            concern=concerning("matched", file, port),
         )
     elif not is_configured(port):
         interface = read_host_network().interface(port)
@@ -51,4 +54,5 @@ def _check_configuration(nic: str) -> Iterator[Fault]:
                     "that device, so the host loses the address when the lease ends"
                 ),
                 remedy=f"run the DHCP client on '{port}' instead of '{nic}'. See {MANUAL}",
+                concern=concerning("lease", port),
             )

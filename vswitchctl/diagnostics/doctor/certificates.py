@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.health import Health
@@ -96,7 +97,8 @@ def _date_faults(certificate: CertificateFact, now: float, remedy: str) -> Itera
     if days < 0:
         yield _fault(Health.DOWN, f"{certificate.path} expired {counted(-days, 'day')} ago", remedy)
     elif days < EXPIRY_WARNING_DAYS:
-        yield _fault(Health.DEGRADED, f"{certificate.path} expires in {counted(days, 'day')}", remedy)
+        fault = _fault(Health.DEGRADED, f"{certificate.path} expires in {counted(days, 'day')}", remedy)
+        yield fault._replace(concern=concerning("expiry", certificate.path, extent=-days))
 
 
 def _describe_mismatches(certificate: CertificateFact) -> Iterator[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.cluster.database.faults import faults, find_local_faults
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
@@ -38,6 +39,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
                 severity=Health.DEGRADED,
                 reason=f"the database file {file.path} has grown to {file.size // 2**20} MiB",
                 remedy="compact the database: ovs-appctl -t SOCKET ovsdb-server/compact",
+                concern=concerning("file", extent=file.size, margin=file.size / 10),
             )
 
 
@@ -80,4 +82,5 @@ def _check_schema(database: DatabaseFacts) -> Fault:
         severity=Health.DOWN if major_version_differs else Health.DEGRADED,
         reason=f"the database has schema {served}, but this version of vswitchctl uses schema {wanted}",
         remedy=remedy,
+        concern=concerning("schema", served, wanted),
     )

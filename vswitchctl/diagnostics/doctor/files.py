@@ -5,9 +5,11 @@ A user with write access to these files controls the networks of this host.
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.health import Health
@@ -60,4 +62,5 @@ def _check_permissions(file: FileFact) -> Fault | None:
         severity=severity,
         reason=f"users other than root can {access} the {file.kind} {file.path} (mode {mode:04o})",
         remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {file.path}",
+        concern=concerning(access, file.path, extent=bool(mode & stat.S_IROTH)),
     )

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
 from vswitchctl.model.views.health import Health
@@ -47,12 +48,14 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
                 check="ports",
                 reason=f"port {port} is not managed by vswitchctl",
                 remedy=f"if you do not need the port, run: ovs-vsctl del-port {foreign.name}",
+                concern=concerning("port", foreign.name),
             )
         elif foreign.kind == "sflow":
             yield _fault(
                 check="sFlow",
                 reason=f"bridge {foreign.name} has sFlow settings that vswitchctl did not create",
                 remedy=f"if you do not need these settings, run: ovs-vsctl clear Bridge {foreign.name} sflow",
+                concern=concerning("bridge", foreign.name),
             )
         elif foreign.kind == "qos":
             yield _fault(
@@ -61,6 +64,7 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
                     f"port {foreign.name} has a QoS record that vswitchctl did not create: {foreign.detail}"
                 ),
                 remedy=f"if you do not need that QoS record, run: ovs-vsctl clear Port {foreign.name} qos",
+                concern=concerning("port", foreign.name),
             )
 
 
@@ -79,6 +83,9 @@ def _check_mirrors(facts: HostFacts) -> Iterator[Fault]:
             topology=owner.topology if owner else "",
             entity=owner.entity if owner else "",
             source=stored.source(owner.entity) if stored and owner else None,
+            concern=concerning(
+                "mirror", mirror.uuid, mirror.output_port, mirror.output_vlan, extent=mirror.selects_packets
+            ),
         )
 
 
@@ -136,6 +143,7 @@ def _check_flows_and_meters(facts: HostFacts) -> Iterator[Fault]:
                 remedy=(
                     f"run 'vswitchctl flows {bridge}', and look for flows that do not belong to a topology"
                 ),
+                concern=concerning("bridge", bridge, extent=count),
             )
     for bridge, count in sorted(facts.foreign.meters.items()):
         if count:
@@ -143,6 +151,7 @@ def _check_flows_and_meters(facts: HostFacts) -> Iterator[Fault]:
                 check="meters",
                 reason=f"bridge {bridge} has {counted(count, 'meter')} from other programs",
                 remedy=f"to list the meters, run: vswitchctl meters {bridge}",
+                concern=concerning("bridge", bridge, extent=count),
             )
 
 
@@ -155,4 +164,5 @@ def _check_tc_filters(facts: HostFacts) -> Iterator[Fault]:
                 "receives them"
             ),
             remedy=f"to list the filters, run: tc filter show dev {device} ingress",
+            concern=concerning("device", device),
         )

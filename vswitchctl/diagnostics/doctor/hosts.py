@@ -8,6 +8,7 @@ from statistics import median_low
 from typing import Final
 
 from vswitchctl import __version__
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.faults import Fault
@@ -198,4 +199,5 @@ def _skew_warning(host: str, skew: float, accurate_hosts: Iterable[str]) -> Faul
             f"synchronise the clock of host {host} with chrony or 'timedatectl set-ntp true', "
             "because certificates and logs depend on the correct time"
         ),
+        concern=concerning("skew", host, extent=abs(skew), margin=MAX_CLOCK_SKEW),
     )

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import check_connection_table
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
 from vswitchctl.model.state.intent import Intent
@@ -73,6 +74,7 @@ def _check_modules(kernel: KernelFacts, needed: set[str]) -> Fault:
             severity=Health.DEGRADED,
             reason=f"these kernel modules are neither loaded nor installed: {', '.join(missing)}",
             remedy=f"run 'modprobe -a {' '.join(missing)}', or install the kernel's modules",
+            concern=concerning("modules", *missing),
         )
     return _fault(check="modules", severity=Health.OK, reason=f"available: {', '.join(sorted(needed))}")
 
@@ -89,6 +91,7 @@ def _check_nat_helpers(facts: HostFacts) -> Iterator[Fault]:
                 f"{', '.join(missing)}"
             ),
             remedy=f"run 'modprobe -a {' '.join(missing)}', and restart the vswitchctl daemon",
+            concern=concerning("modules", *missing),
         )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.distribution import TC, install_remedy
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.state.libvirt_hooks import SELINUX_REMEDY
@@ -45,4 +46,5 @@ def hook_faults(facts: HostFacts) -> Iterator[Fault]:
                     "policy of libvirt. The warning ends when the hook next succeeds, or when you delete "
                     f"{failure.file}"
                 ),
+                concern=concerning("failed", failure.file, failure.message),
             )

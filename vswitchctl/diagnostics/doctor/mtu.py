@@ -9,6 +9,7 @@ from functools import cache, partial
 from itertools import starmap
 
 from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.faults import Fault
@@ -18,7 +19,6 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.health import Health
-from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE
 from vswitchctl.topology.graph.mtu import find_mtu_problems
 from vswitchctl.topology.graph.paths import Hop, compute_paths, network_shape, pair, wires
 
@@ -143,18 +143,20 @@ def _check_interface_mtus(stored: Stored) -> Iterator[Fault]:
                 topology=topology.name,
                 entity=entity,
                 source=stored.sources.get(entity),
+                concern=concerning("interface", extent=topology.endpoint_mtu(end) - mtu),
             )
 
 
 def _check_vm_mtus(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[Fault]:
-    for entity, problem, remedy in find_mtu_problems(stored.topology, nics.get):
+    for warning in find_mtu_problems(stored.topology, nics.get):
         yield _fault(
             check="MTU",
-            code=VM_MTU_TOO_LARGE,
+            code=warning.code,
             severity=Health.DEGRADED,
-            reason=problem,
-            remedy=remedy,
+            reason=warning.message,
+            remedy=warning.remedy,
             topology=stored.topology.name,
-            entity=entity,
-            source=stored.sources.get(entity),
+            entity=warning.entity,
+            source=stored.sources.get(warning.entity),
+            concern=warning.concern or Concern(),
         )

@@ -8,6 +8,7 @@ from functools import partial
 from vswitchctl import config_file
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.drivers.dnsmasq.instance import process_name
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
@@ -78,6 +79,7 @@ def _check_daemon(facts: HostFacts) -> Iterator[Fault]:
             severity=Health.DEGRADED,
             reason=f"not checked: {reason}",
             remedy="run 'vswitchctl doctor' as root, and read the other errors and warnings",
+            concern=concerning("unchecked"),
         )
 
 
@@ -101,6 +103,7 @@ def _check_updates(facts: HostFacts) -> Iterator[Fault]:
                 "members can keep the quorum. To restart the server in any case, together with a private "
                 "Open vSwitch if the host has one, run: sudo vswitchctl down && sudo vswitchctl up"
             ),
+            concern=concerning("database", file),
         )
     file = facts.switch.replaced_file
     if file:
@@ -110,4 +113,5 @@ def _check_updates(facts: HostFacts) -> Iterator[Fault]:
                 "restart Open vSwitch, which interrupts the traffic of this host: sudo vswitchctl down && "
                 "sudo vswitchctl up"
             ),
+            concern=concerning("switch", file),
         )

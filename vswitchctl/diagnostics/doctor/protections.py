@@ -8,6 +8,7 @@ from functools import partial
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health
+from vswitchctl.model.concerns import Concern, concerning
 
 _fault = partial(Fault, area="paths", check="host protection")
 
@@ -25,6 +26,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
                 remedy=view.remedy,
                 topology=view.topology,
                 entity=view.entity,
+                concern=concerning(view.kind, view.name),
             )
     checked = [view for view in facts.protections if view.status != "assumed"]
     if checked and all(view.status == "protected" for view in checked):

@@ -32,7 +32,7 @@ def mark_accepted(finding: FindingView, acceptances: Acceptances) -> FindingView
     if not is_warning(finding):
         return finding
     key = key_of(finding)
-    reason = accepted_reason(acceptances, key, finding.found)
+    reason = accepted_reason(acceptances, key, as_warning(finding))
     return finding.model_copy(update={"code": key.code, "accepted": reason})
 
 
@@ -58,13 +58,13 @@ def with_warnings(
     update = {
         "warnings": len(shown),
         "warning_checks": {check: tuple(sorted(hosts[check] - {""})) for check in sorted(hosts)},
-        "warning_details": merge_warnings(map(_as_warning, shown)),
-        "accepted_warnings": merge_warnings(_as_warning(finding) for finding in marked if finding.accepted),
+        "warning_details": merge_warnings(map(as_warning, shown)),
+        "accepted_warnings": merge_warnings(as_warning(finding) for finding in marked if finding.accepted),
     }
     return status.model_copy(update=update)
 
 
-def _as_warning(finding: FindingView) -> WarningView:
+def as_warning(finding: FindingView) -> WarningView:
     return WarningView(
         code=finding.code,
         entity=key_of(finding).object if finding.topology else "",
@@ -72,4 +72,5 @@ def _as_warning(finding: FindingView) -> WarningView:
         message=finding.found,
         remedy=finding.remedy,
         accepted=finding.accepted,
+        concern=finding.concern,
     )

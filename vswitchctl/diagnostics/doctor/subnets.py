@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from ipaddress import ip_network
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.spellings import ends_in_zero, probable_length
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
@@ -39,6 +40,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
                         f"if you mean the whole subnet, write {subnet} in the topology file, and apply the "
                         "file"
                     ),
+                    concern=concerning("address", name, location, cidr),
                 )
 
 

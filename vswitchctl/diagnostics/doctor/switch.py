@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.causes import observation_cause
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, SwitchFacts
 from vswitchctl.model.views.doctor import Area
@@ -182,6 +183,7 @@ def _check_managers(switch: SwitchFacts) -> Fault:
             "make sure that the other controllers use only their own bridges, or disconnect them: "
             "ovs-vsctl del-manager"
         ),
+        concern=concerning("managers", *managers),
     )
 
 
@@ -203,4 +205,5 @@ def check_connection_table(area: Area, used: int, maximum: int, setting: str) ->
             f"raise the limit of the connection table ({setting}), or list the connections that fill it: "
             "vswitchctl conns"
         ),
+        concern=concerning(area, extent=used_fraction, margin=used_fraction / 20),
     )

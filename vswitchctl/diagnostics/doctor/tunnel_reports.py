@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.hosts import TunnelReport
 from vswitchctl.model.views.health import Health
@@ -28,4 +29,5 @@ def foreign_report_faults(reports: Iterable[TunnelReport]) -> Iterator[Fault]:
                 f"if a bridge has moved away from {host}, start the daemon there. Otherwise, the host's "
                 f"certificate may be stolen, so revoke it: vswitchctl cluster remove {host}"
             ),
+            concern=concerning("tunnels", host, first.a, first.b, extent=len(others)),
         )

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from vswitchctl.compiler.libvirt_protection import NEXT_START_WARNING, find_unprotected_interfaces
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.domains import VmFacts
@@ -73,4 +74,5 @@ def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPo
                         f"device is connected to port '{port}' of Linux bridge '{bridge}'"
                     ),
                     remedy="change the MAC address of the device that is connected to the Linux bridge",
+                    concern=concerning("mac", mac),
                 )

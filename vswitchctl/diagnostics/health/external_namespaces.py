@@ -64,6 +64,7 @@ def check_own_routes(snapshot: HealthSnapshot) -> Iterator[Fault]:
                 entity=spec.owner.entity,
                 area="paths",
                 check=_CHECK,
+                concern=route.concern,
             )
 
 

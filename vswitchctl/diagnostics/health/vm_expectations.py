@@ -14,7 +14,6 @@ from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology, Vm, link_name
-from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.joined_nics import effective
 
@@ -124,7 +123,7 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
             continue
         joined_nic = joined_by_mac.get(refusal.mac)
         cause = ""
-        if joined_nic is not None and joined_nic.problem.startswith(NO_ADDRESS_LEFT):
+        if joined_nic is not None and joined_nic.lacks_address:
             cause = range_cause(topology_name, joined_nic.network)
         yield RefusedNic(
             owner=Owner(topology_name, entity),

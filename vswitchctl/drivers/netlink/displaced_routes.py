@@ -15,6 +15,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import ROUTE, RT_TABLE_MAIN, RTA, RTN_UNICAST
 from vswitchctl.drivers.netlink.parse import attributes, route_spec
 from vswitchctl.drivers.netns import run_in_namespace
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.state.resources import RouteSpec
 
 _OUR_METRIC: Final[dict[int, int]] = {socket.AF_INET: 0, socket.AF_INET6: 1024}
@@ -30,6 +31,10 @@ class DisplacedRoute(NamedTuple):
     @property
     def is_default(self) -> bool:
         return self.own.to.endswith("/0")
+
+    @property
+    def concern(self) -> Concern:
+        return concerning("route", self.own.to, self.own.via)
 
     @property
     def reason(self) -> str:

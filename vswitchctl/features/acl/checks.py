@@ -9,6 +9,7 @@ from itertools import product
 from vswitchctl.features.acl.audit.checks import check_audit_has_acls
 from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_policy_notes
 from vswitchctl.features.dns_rules.checks import check_name_user
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.datapath_limits import SCTP_PORTS
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
@@ -103,6 +104,7 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
             message,
             "to match IPv6 packets, specify the upper-layer protocol, such as tcp",
             "warning",
+            concerning("extension-header", rule.protocol),
         )
     yield from _check_peer(subject, rule, peer_path)
     yield from _check_icmp_version(rule, path)
@@ -146,7 +148,7 @@ def _check_outside_is_distinct(topology: Topology, path: Path) -> Iterator[Issue
                 f"network '{inner}' uses too"
             )
             remedy = f"give network '{inner}' another subnet, or name the peer by its addresses"
-            yield Issue(path, message, remedy, "warning")
+            yield Issue(path, message, remedy, "warning", concerning("outside-overlaps", outer, inner))
             return
 
 

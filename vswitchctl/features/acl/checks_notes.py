@@ -10,6 +10,8 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, path_text, place_in
 from vswitchctl.topology.notes import policy_users, unused_note
+from vswitchctl.model.concerns import Concern, concerning
+from dataclasses import replace
 
 MAX_NAMED_RULES: Final = 4
 """A note about a shadowed ACL rule lists at most this many of the rules that shadow it."""
@@ -59,7 +61,10 @@ def hidden_rule_notes(topology: Topology, sources: Mapping[str, str]) -> Iterato
     try:
         for hidden in hidden_rules(topology, (user.acls for user in policy_users(topology))):
             message, remedy = _describe(topology, sources, hidden)
-            yield _note(topology, sources, ("acls", *hidden.rule), message, remedy)
+            note = _note(topology, sources, ("acls", *hidden.rule), message, remedy)
+            rules = (hidden.rule, *hidden.hidden_by)
+            names = (f"{acl}/{position}/{topology.acls[acl][position].action}" for acl, position in rules)
+            yield replace(note, concern=concerning("hidden-rule", *names))
     except SearchLimitReached as limit:
         message = (
             "the search for ineffective ACL rules stopped at this rule, because there are too many "

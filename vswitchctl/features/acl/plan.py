@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.acl.audit.audited import audited_interfaces
 from vswitchctl.features.acl.plan_hits import list_rule_hits
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
@@ -31,6 +32,7 @@ def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterato
             message=f"the ACLs of {list_some(sorted(audited))} are in audit mode, and do not block any "
             "traffic",
             remedy="remove 'audit' when the rules are complete",
+            concern=concerning("interfaces", *sorted(audited)),
         )
     if stored is None:
         return

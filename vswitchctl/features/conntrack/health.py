@@ -11,6 +11,7 @@ from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import CROWDED
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.conntrack import ZoneCount
@@ -63,6 +64,7 @@ def _unreadable_limits_warning(datapath: str, error: UserError) -> Fault:
             "look for the cause in the log of ovs-vswitchd. The kernel datapath needs a kernel with "
             "CONFIG_NETFILTER_CONNCOUNT. To run without limits, set VSWITCHCTL_CONNECTION_LIMITS=off"
         ),
+        concern=concerning("unreadable", datapath),
     )
 
 
@@ -79,6 +81,7 @@ def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[Fault]:
                 "limits apply, which slow down the new connections of busy interfaces"
             ),
             remedy=f"choose a larger SIZE for the table and run: {RESIZE_COMMANDS['system']}",
+            concern=concerning("in-force", extent=total, margin=total / 10),
         )
 
 

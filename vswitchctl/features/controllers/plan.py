@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.changes.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.errors import Conflict
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
 from vswitchctl.model.document.links import numbered_port_name
 from vswitchctl.model.entity_id import Section
@@ -53,6 +54,7 @@ def _warn_of_controllers(topology: Topology) -> Iterator[WarningView]:
             message=f"the controller {controller} decides what passes {', '.join(names)}, so any traffic "
             "that this plan lists for their endpoints is only possible. It can also affect the tracked "
             "connections of all tenants on its host",
+            concern=concerning("bridges", controller, *names),
         )
         if controller.startswith("tcp:"):
             yield WarningView(
@@ -60,6 +62,7 @@ def _warn_of_controllers(topology: Topology) -> Iterator[WarningView]:
                 entity=entity,
                 message=f"{controller}: {LOCAL_PORT_WARNING}",
                 remedy="use a Unix socket or TLS",
+                concern=concerning("tcp", controller),
             )
 
 
@@ -77,6 +80,7 @@ def _warn_of_loops(topology: Topology) -> Iterator[WarningView]:
             message=f"the links between {list_some(names)} contain a loop that vswitchctl does not break, so "
             "frames circle forever if the controller floods them, as a simple learning switch does",
             remedy="use an app that handles loops, or remove a link",
+            concern=concerning("bridges", *names),
         )
 
 

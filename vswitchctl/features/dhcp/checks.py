@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.features.dhcp import checks_clients, checks_records, checks_values
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.topology import Uplink
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -95,6 +96,7 @@ def check_uplink_address_conflicts(subject: Subject) -> Iterator[Issue]:
                     ),
                     "set 'dhcp: {address: ...}' to an address that you know is unused",
                     "warning",
+                    concerning("server-address", server.address),
                 )
 
 
@@ -110,7 +112,13 @@ def check_unserved_endpoints(subject: Subject) -> Iterator[Issue]:
                 f"the DHCP server does not serve endpoint '{placed.end}', because the endpoint is linked to "
                 f"Linux bridge '{linux[placed.end]}'"
             )
-            yield Issue(placed.path, message, "link the endpoint to an Open vSwitch bridge", "warning")
+            yield Issue(
+                placed.path,
+                message,
+                "link the endpoint to an Open vSwitch bridge",
+                "warning",
+                concerning("dhcp-on-linux-bridge", placed.end, linux[placed.end]),
+            )
         elif not placed.interface.ip and placed.interface.chosen is None:
             message = (
                 f"endpoint '{placed.end}' gets no address from DHCP, because the topology declares no "
@@ -121,6 +129,7 @@ def check_unserved_endpoints(subject: Subject) -> Iterator[Issue]:
                 message,
                 "set 'ip' to an address, or write 'ip: auto' to assign an address automatically",
                 "warning",
+                concerning("no-lease", placed.end),
             )
 
 

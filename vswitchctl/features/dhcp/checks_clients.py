@@ -8,6 +8,7 @@ from functools import cache
 from ipaddress import IPv4Address
 from typing import Final
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.automatic_addresses import physical_networks
@@ -37,6 +38,7 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
                 "add 'dhcp: true' to the network, or remove the settings",
                 # Only warn about an interface's unused DHCP settings, as older releases allowed them.
                 "warning" if path[0] == "nodes" else "error",
+                concerning("no-dhcp", name),
             )
         elif (
             has_default_route(network, settings) != has_default_route(network, None)
@@ -49,6 +51,7 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
                 "IPv6 router advertisements",
                 "set 'default_route' for the whole network, or configure the IPv6 default route in the VM",
                 "warning",
+                concerning("ipv6-default-route", name),
             )
 
 
@@ -76,6 +79,7 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
                     "forwarded from the host, which normally cannot reach that subnet",
                     f"to let clients query this server directly, write 'options: {{6: {example}}}' instead",
                     "warning",
+                    concerning("inside-resolver", resolver),
                 )
 
 
@@ -93,6 +97,7 @@ def check_next_hops(subject: Subject) -> Iterator[Issue]:
                     f"clients cannot use next hop {via}, because it is not in any subnet of this network",
                     "choose a next hop in one of the network's subnets",
                     "warning",
+                    concerning("distant-next-hop", via),
                 )
 
 
@@ -109,7 +114,19 @@ def check_names_and_addresses(subject: Subject) -> Iterator[Issue]:
             message = (
                 f"node '{node}' gets no DNS name, because node '{holder}' has the name '{host_name(node)}'"
             )
-            yield Issue(placed.path, message, "rename one of the two nodes", "warning")
+            yield Issue(
+                placed.path,
+                message,
+                "rename one of the two nodes",
+                "warning",
+                concerning("dns-name-taken", node, holder),
+            )
         if sum(":" in address for address in placed.interface.ip) > MAX_IPV6_LEASES:
             message = f"DHCPv6 ignores all but the last {MAX_IPV6_LEASES} IPv6 addresses of an interface"
-            yield Issue((*placed.path, "ip"), message, "configure the other addresses in the VM", "warning")
+            yield Issue(
+                (*placed.path, "ip"),
+                message,
+                "configure the other addresses in the VM",
+                "warning",
+                concerning("too-many-leases"),
+            )

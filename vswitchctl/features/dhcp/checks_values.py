@@ -12,6 +12,7 @@ from typing import Final
 from vswitchctl.features.dhcp import option_encoding as option
 from vswitchctl.features.dhcp.option_encoding import UnservableOption, encode_option
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, declared_options
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.lease_time import lease_seconds, parse_seconds
@@ -136,7 +137,7 @@ def _check_options(path: Path, settings: ClientDhcp, domain: str) -> Iterator[Is
                 f"a client that does not request DHCP option {number} receives only the first "
                 f"{_HEADER_FIELDS[number]} characters of this value"
             )
-            yield Issue(place, message, "shorten the value", "warning")
+            yield Issue(place, message, "shorten the value", "warning", concerning("option-cut", number))
 
 
 def _option_value(network: Network, settings: ClientDhcp, number: int) -> str:
@@ -195,7 +196,7 @@ def _check_room(
             f"a standard DHCP reply of 576 bytes may have no room for {_describe_option(number)} if the "
             "reply also contains the client's full name"
         )
-        yield Issue(path, message, remedy, "warning")
+        yield Issue(path, message, remedy, "warning", concerning("reply-full", number))
 
 
 def _describe_option(number: int) -> str:

@@ -24,6 +24,7 @@ from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.features.dhcp.compile import service_places
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -194,6 +195,7 @@ def check_stored_settings(facts: HostFacts) -> Iterator[Fault]:
                 topology=name,
                 entity=entity,
                 source=stored.source(entity),
+                concern=concerning("setting", *issue.path),
             )
 
 
@@ -207,6 +209,7 @@ def check_updates(_: HealthSnapshot) -> Iterator[Fault]:
                 "wait a minute, because the services restart as soon as the new program works. If this "
                 "warning stays, finish or repeat the update, and check the program with: dnsmasq --version"
             ),
+            concern=concerning("update", file),
         )
 
 

@@ -10,6 +10,7 @@ from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.errors import UserError
 from vswitchctl.features.dhcp.restarts import wildcard_restarts
 from vswitchctl.features.dhcp.stale_settings import stale_settings
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
@@ -42,6 +43,7 @@ def hidden_domain_warnings(topology: Topology, search_domains: Sequence[str]) ->
                 message=f"the domain {domain} hides the host's search domain {hidden[0]}, so the endpoints "
                 "cannot resolve the other names in it",
                 remedy=f"to let them search that domain, write 'search: {hidden[0]}' instead of 'domain'",
+                concern=concerning("domains", *hidden),
             )
 
 

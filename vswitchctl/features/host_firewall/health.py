@@ -26,6 +26,7 @@ from vswitchctl.drivers.host_firewall import (
     running_firewalls,
 )
 from vswitchctl.drivers.through_host.table import NAME
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.resources import DesiredState, NetlinkState, Owner, VethEnd
 from vswitchctl.model.topology import LinuxBridge
@@ -157,6 +158,7 @@ def find_saved_tables(files: Iterable[Path] = SAVED_RULESETS) -> Iterator[Fault]
                     "even after a purge. A copy from release 0.9.0 can keep the whole file from loading"
                 ),
                 remedy=f"delete that table from {file}, because the daemon loads its own",
+                concern=concerning("saved-table", file),
             )
 
 

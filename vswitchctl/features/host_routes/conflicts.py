@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.host_ports import topology_devices
 from vswitchctl.drivers.through_host.routes import ListedRoute, find_way_out, list_routes
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.placement import HOME, is_here, placement
 from vswitchctl.model.entity_id import Section, interface_id
@@ -32,6 +33,10 @@ class HostPrefix(NamedTuple):
 class RouteConflict(NamedTuple):
     taken: HostPrefix
     route: ListedRoute
+
+    @property
+    def concern(self) -> Concern:
+        return concerning("route", self.taken.prefix, self.route.to, *sorted(self.route.devices))
 
     @property
     def reason(self) -> str:

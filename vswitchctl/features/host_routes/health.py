@@ -24,6 +24,7 @@ def check_routes(snapshot: HealthSnapshot) -> Iterator[Fault]:
                 topology=name,
                 entity=conflict.taken.entity,
                 source=stored.source(conflict.taken.entity),
+                concern=conflict.concern,
             )
 
 

@@ -19,6 +19,7 @@ def warn_about_routes(plan: HostPlan) -> Iterator[WarningView]:
             entity=conflict.taken.entity,
             message=conflict.reason,
             remedy=f"To avoid that, {conflict.remedy}",
+            concern=conflict.concern,
         )
 
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.features.lan.failover_order import lan_gateways
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.topology import SEPARATE, Bridge, Lan, Node, Uplink
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -111,7 +112,13 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
                 remedy = (
                     f"remove the uplink, or write 'lan: {SEPARATE}' if the uplink connects to a different LAN"
                 )
-                yield Issue(("nodes", name), message, remedy, "warning")
+                yield Issue(
+                    ("nodes", name),
+                    message,
+                    remedy,
+                    "warning",
+                    concerning("idle-uplink", name, network, used_uplink),
+                )
             elif other_uplink and lan not in earlier_uplinks.values():
                 message = (
                     f"network '{network}' also uses uplink '{other_uplink}', which causes a loop if both "
@@ -121,7 +128,13 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
                     "if both uplinks connect to one LAN, declare a node with 'kind: lan' and name it in the "
                     f"key 'lan' of both. Otherwise, write 'lan: {SEPARATE}' on each uplink"
                 )
-                yield Issue(("nodes", name), message, remedy, "warning")
+                yield Issue(
+                    ("nodes", name),
+                    message,
+                    remedy,
+                    "warning",
+                    concerning("uplink-loop", network, other_uplink),
+                )
             # An uplink that is on no known LAN gets a placeholder that equals no other LAN.
             earlier_uplinks[name] = lan or f"uplink {name}"
 
@@ -159,7 +172,13 @@ def check_implied_lans(subject: Subject) -> Iterator[Issue]:
                 "if the uplinks share a LAN, set the same 'lan' on both uplinks. If they connect to "
                 "different LANs, write 'lan: separate'"
             )
-            yield Issue(("nodes", first), message, remedy, "warning")
+            yield Issue(
+                ("nodes", first),
+                message,
+                remedy,
+                "warning",
+                concerning("implied-lan", first, second, lan, network),
+            )
 
 
 def _find_possible_lan_peer(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[str]) -> str | None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.lan.interruptions import gateway_interruptions
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 from vswitchctl.model.views.warnings import WarningView
@@ -33,6 +34,7 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[Wa
                 message="vswitchctl will now assume that these uplinks are on the same physical LAN: "
                 f"{', '.join(joined)}. Traffic between hosts will cross that LAN",
                 remedy=f"if an uplink is not on that LAN, write 'lan: {SEPARATE}' on the uplink",
+                concern=concerning("uplinks", *joined),
             )
 
 

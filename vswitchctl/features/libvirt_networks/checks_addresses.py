@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_address, ip_interface
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.assigned_addresses import split_entry
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Network
@@ -28,7 +29,9 @@ def check_assigned_addresses(subject: Subject) -> Iterator[Issue]:
             message = (
                 "no VM gets these addresses, because the network has no libvirt name by which to join it"
             )
-            yield Issue(path, message, "add 'libvirt: true' to the network", "warning")
+            yield Issue(
+                path, message, "add 'libvirt: true' to the network", "warning", concerning("unused-addresses")
+            )
         if not network.subnets:
             yield Issue(
                 path, "the network has no subnets for these addresses", "add 'subnets' to the network"

@@ -27,7 +27,7 @@ from vswitchctl.model.state.joined_nics import libvirt_names
 from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT
-from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.joined_nics import effective
 
 MAX_NAMED_VMS: Final = 5
@@ -96,7 +96,7 @@ def _find_refused_vms(stored: Stored) -> defaultdict[str, set[str]]:
     """Return the names of the VMs for which no address was left, by network."""
     refused = defaultdict[str, set[str]](set)
     for member in effective(stored.joined_nics):
-        if member.problem.startswith(NO_ADDRESS_LEFT):
+        if member.lacks_address:
             refused[member.network].add(member.name)
     return refused
 

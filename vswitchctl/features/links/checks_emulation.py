@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, Namespace, Overlay, Uplink, Vm
@@ -25,7 +26,9 @@ def check_emulated_links(subject: Subject) -> Iterator[Issue]:
         elif wired.link.loses_everything:
             message = "this link loses every packet, and traffic does not avoid it"
             remedy = "to make the link fail instead, remove 'loss' and use 'vswitchctl link down'"
-            yield Issue((*path, "loss"), message, remedy, "warning")
+            yield Issue(
+                (*path, "loss"), message, remedy, "warning", concerning("total-loss", *wired.link.ends)
+            )
 
 
 def _obstacles(subject: Subject, wired: WiredLink) -> Iterator[tuple[str, str]]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.mirrors.paths import ADD_TUNNEL, locate_sensor
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
@@ -41,6 +42,7 @@ def _warn_of_migrations(topology: Topology, sources: list[MirrorSource]) -> Iter
                     message=f"a mirror to '{end}' stops if its source or its sensor migrates to one of "
                     f"these hosts: {', '.join(hosts)}",
                     remedy=ADD_TUNNEL,
+                    concern=concerning("sensor", end, *hosts),
                 )
 
 
@@ -52,6 +54,9 @@ def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[Warni
                 code="mirror-between-tenants",
                 message=f"tenant '{sensor_tenant}' can read traffic of tenant '{tenant}': {source.summary}",
                 remedy="remove the mirror unless that is intended",
+                concern=concerning(
+                    "source", sensor_tenant, tenant, source.name, source.mirror.to, source.mirror.direction
+                ),
             )
     sources = list_declared_mirrors(topology)
     mirrored = {source.name for source in sources}
@@ -60,6 +65,7 @@ def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[Warni
             yield WarningView(
                 code="mirror-ends",
                 message=f"sensor '{source.mirror.to}' will no longer receive the traffic of {source.label}",
+                concern=concerning("sensor", source.mirror.to),
             )
     yield from _warn_of_migrations(topology, sources)
 

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, IPv6Network, ip_network
 
 from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targets
 from vswitchctl.features.nat.health_checks.checks import check_bridges, check_forwards, check_gateways
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
@@ -330,6 +331,7 @@ def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
                 ),
                 f"move the endpoint to host {' or '.join(sorted(filter(None, hosts)))}",
                 "warning",
+                concerning("no-outside-uplink", placed.end, host, network),
             )
     yield from _check_joining_hosts(subject, places, uplink_hosts)
 
@@ -350,6 +352,7 @@ def _check_joining_hosts(
                 ),
                 "give each host an uplink to the outside network",
                 "warning",
+                concerning("joins-without-uplink", network, *cut_off),
             )
 
 

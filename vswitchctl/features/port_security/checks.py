@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair, PortGroup
 from vswitchctl.topology.checks.addresses import bond_hint
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
@@ -39,7 +40,13 @@ def check_enforceable(subject: Subject) -> Iterator[Issue]:
                     f"'{linux_bridge}', which does not enforce port security"
                 )
                 remedy = "link the endpoint to an Open vSwitch bridge, or remove the key"
-                yield Issue((*placed.path, key), message, remedy, "warning")
+                yield Issue(
+                    (*placed.path, key),
+                    message,
+                    remedy,
+                    "warning",
+                    concerning("security-on-linux-bridge", placed.end, linux_bridge),
+                )
 
 
 def check_learn_limits(subject: Subject) -> Iterator[Issue]:
@@ -58,7 +65,13 @@ def check_learn_limits(subject: Subject) -> Iterator[Issue]:
                 "'learn_limit' has no effect, because the interface may send only from its own MAC "
                 "address, which the switch does not need to learn"
             )
-            yield Issue((*placed.path, "learn_limit"), message, "remove the key", "warning")
+            yield Issue(
+                (*placed.path, "learn_limit"),
+                message,
+                "remove the key",
+                "warning",
+                concerning("unused-learn-limit"),
+            )
 
 
 def check_exemptions(subject: Subject) -> Iterator[Issue]:
@@ -72,6 +85,7 @@ def check_exemptions(subject: Subject) -> Iterator[Issue]:
                     _WITHOUT_SECURITY,
                     "remove this key, or remove 'port_security: false'",
                     "warning",
+                    concerning("unused-exemption"),
                 )
 
 
@@ -112,7 +126,13 @@ def _check_group_pairs(subject: Subject, network: str, group: PortGroup, path: P
                 "this 'allowed' entry has no effect. The network has no subnets, so port security checks "
                 "only the NIC's MAC address and accepts any source IP address"
             )
-            yield Issue((*path, number, "ip"), message, "add 'subnets' to the network", "warning")
+            yield Issue(
+                (*path, number, "ip"),
+                message,
+                "add 'subnets' to the network",
+                "warning",
+                concerning("allowed-without-subnet"),
+            )
         elif owner:
             message = (
                 f"MAC address {pair.mac} belongs to endpoint '{owner}' in this network, so frames for this "
@@ -130,7 +150,13 @@ def _check_pair(subject: Subject, placed: PlacedInterface, pair: AllowedPair, pa
             "this 'allowed' entry has no effect. The interface has no declared IP address, so port "
             "security checks only its MAC address and accepts any source IP address"
         )
-        yield Issue((*path, "ip"), message, "add 'ip' to the interface", "warning")
+        yield Issue(
+            (*path, "ip"),
+            message,
+            "add 'ip' to the interface",
+            "warning",
+            concerning("allowed-without-address"),
+        )
 
 
 HOOKS = CheckHooks(layout=(check_enforceable, check_exemptions, check_allowed_pairs, check_learn_limits))

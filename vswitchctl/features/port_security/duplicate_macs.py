@@ -15,6 +15,7 @@ from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.fault_detectors import FaultKey
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -90,9 +91,9 @@ def find_faults(duplicates: Iterable[DuplicateMac], others: Iterable[Fault]) -> 
 
     Skip an address if one of the existing warnings (`others`) already mentions it.
     """
-    reported_text = " ".join(fault.reason for fault in others if fault.check == CHECK)
+    reported = {fault.concern for fault in others if fault.check == CHECK}
     for duplicate in duplicates:
-        if duplicate.seen.mac not in reported_text:
+        if concerning("mac", duplicate.seen.mac) not in reported:
             yield Fault(
                 area="switch",
                 check=CHECK,

@@ -14,6 +14,7 @@ from vswitchctl.features.qos.guaranteed_rates import (
     queued_ports,
 )
 from vswitchctl.features.qos.stand_ins import can_receive, can_send, describe_end, with_stand_ins
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.runtime.plurals import counted
@@ -85,6 +86,7 @@ def _check_queues(topology: Topology) -> Iterator[Issue]:
                     "remove min_rate from some interfaces, or remove 'mechanism: queue' from some QoS "
                     "profiles. Those profiles then limit the rate with a meter"
                 ),
+                concern=concerning("too-many-queues"),
             )
             return
         enforced |= port.guaranteed.keys()
@@ -112,6 +114,7 @@ def _overcommitted_uplink_issue(uplink: QueuedPort) -> Issue:
             f"The highest min_rate is that of {describe_end(largest_sender)}"
         ),
         f"lower the min_rate values so that their sum is at most {rate_text(uplink.rate)}",
+        concern=concerning("uplink-overcommitted", uplink.end, extent=uplink.promised / uplink.rate),
     )
 
 
@@ -125,6 +128,7 @@ def _warn_unenforced(topology: Topology, senders: list[str]) -> Iterator[Issue]:
                 "queues only if its max_rate uses 'mechanism: queue'"
             ),
             severity="warning",
+            concern=concerning("no-queue", *ends),
         )
 
 
@@ -158,6 +162,7 @@ def _warn_unenforced_by_nat(
             ),
             "to keep bandwidth free on that uplink, give the other senders a 'max_rate'",
             "warning",
+            concerning("no-nat-queue", *ends),
         )
 
 
@@ -175,6 +180,7 @@ def _warn_overcommitted_interfaces(topology: Topology, ports: list[QueuedPort]) 
                 "send at full rate, each sender gets less than its min_rate"
             ),
             severity="warning",
+            concern=concerning("overcommitted", *ends, extent=worst.promised / worst.rate),
         )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Bridge, Network, PortGroup, Router, RouterRoute
@@ -430,7 +431,7 @@ def _check_next_hop_port_security(
             "use source addresses in that subnet"
         )
         remedy = f"add '{{ip: {_quoted(str(to))}}}' to the 'allowed' list of the next hop"
-        yield Issue((*path, "via"), message, remedy, "warning")
+        yield Issue((*path, "via"), message, remedy, "warning", concerning("replies-dropped", to, end))
 
 
 def check_router_connectivity(subject: Subject) -> Iterator[Issue]:
@@ -467,7 +468,11 @@ def _check_joining_paths(
             f"{list_some(cut_off)}"
         )
         yield Issue(
-            path, message, "add links between the bridges that carry the router's networks", "warning"
+            path,
+            message,
+            "add links between the bridges that carry the router's networks",
+            "warning",
+            concerning("joins-without-route", network, *cut_off),
         )
 
 

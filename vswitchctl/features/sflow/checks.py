@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.sflow import MAX_COLLECTORS
 from vswitchctl.model.topology import Bridge
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
@@ -36,6 +37,7 @@ def check_remote_switches(subject: Subject) -> Iterator[Issue]:
                 f"'sflow' does not apply to bridge '{name}', because the bridge is on a remote switch",
                 "if you need samples from this bridge, configure sFlow on the remote switch itself",
                 "warning",
+                concerning("remote-sflow", name),
             )
 
 

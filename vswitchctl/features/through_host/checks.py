@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network, ip_interface, ip_network
 from itertools import combinations, product
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.topology import Bridge, HostPort, Router, Uplink
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
@@ -152,6 +153,7 @@ def _check_paths(subject: Subject, host_exit: Exit) -> Iterator[Issue]:
             f"bridge '{cut_off}' has no path to bridge '{exit_bridge}', which leads to the host",
             "connect the bridges with an overlay or a link, because a VLAN trunk does not carry this path",
             "error" if cut_off in entry_bridges else "warning",
+            concerning("no-path-to-exit", cut_off, exit_bridge),
         )
 
 

@@ -15,6 +15,7 @@ from vswitchctl.drivers.through_host.exit_routes import (
 from vswitchctl.drivers.through_host.routes import RouteLookup, WayOut
 from vswitchctl.drivers.through_host.table import has_nft
 from vswitchctl.errors import Conflict
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import tunnel_ends
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
@@ -22,6 +23,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
+from vswitchctl.model.concerns import Concern, concerning
 
 
 def refuse_on_host(check: HostCheck) -> None:
@@ -138,6 +140,7 @@ def warn_about_new_exit_hosts(topology: Topology, stored: Stored | None) -> Iter
                 message=f"the exit moves from host '{former_host}' to host '{host_exit.host}'. Open "
                 "connections to the outside end, and the port forwards move to the address of "
                 "the new host",
+                concern=Concern(),
             )
 
 
@@ -174,6 +177,7 @@ def warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
                     entity=Section.ROUTERS.id(host_exit.router),
                     message=f"the host has no IPv{version} default route, so the router does not reach "
                     f"the outside over IPv{version}",
+                    concern=concerning("version", version),
                 )
             elif version == 4:
                 yield from _describe_hidden_lans(plan.stored.topology, host_exit, way)
@@ -189,6 +193,7 @@ def _describe_hidden_lans(topology: Topology, host_exit: Exit, way: WayOut) -> I
                     entity=Section.NETWORKS.id(name),
                     message=f"the subnet {subnet} contains the host's address {hidden[0]}, so the "
                     f"endpoints of router '{host_exit.router}' cannot reach the host's LAN",
+                    concern=concerning("subnet", subnet, *hidden),
                 )
 
 

@@ -8,9 +8,8 @@ from collections.abc import Iterable
 from vswitchctl.intent.joined_nics.notes import ADDRESS, Note, split_subject
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.host_quota import find_exceeded_quota
-from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.joined_nics import NO_ADDRESS_LEFT, JoinedNic
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
 
 

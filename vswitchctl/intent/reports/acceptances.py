@@ -1,7 +1,6 @@
 """Store the warnings that operators have accepted.
 
-Each is a row in table Cluster_Record, whose unknown kinds release 0.10.0 ignores. Only members can write that
-table, and every host replicates these rows.
+Each is a row in table Cluster_Record. Only members can write that table, and every host replicates them.
 """
 
 from __future__ import annotations

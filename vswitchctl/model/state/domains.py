@@ -169,7 +169,8 @@ class VifKey(NamedTuple):
 class Vif:
     """The TAP device and the state of a VM's NIC (virtual interface, VIF) on this host.
 
-    - `device` is the name of the TAP device. If the name is empty, `reason` explains why.
+    - `device` is the name of the TAP device. If the name is empty, `reason` explains why, and `code`
+      may name the kind of that reason.
     - `vm` is the UUID of the VM.
     - `interface_id` is the value for external_ids:iface-id in Open vSwitch.
     - `master` is the Linux bridge that the TAP is currently attached to, if any.
@@ -202,6 +203,7 @@ class Vif:
     isolated: bool = False
     network: str | None = None
     unplugged: bool = False
+    code: str = ""
 
     @property
     def xml_mtu(self) -> int | None:
@@ -272,8 +274,13 @@ class VmFacts:
         if key.domain in self.unread:
             return Vif(status="stale", reason=self.unread[key.domain])
         if key.domain not in self.domains:
-            return Vif(status="pending", reason=self._missing_domain_reason(key))
-        return Vif(status="pending", reason=f"domain '{key.domain}' has no NIC with MAC address {key.mac}")
+            code = "renamed" if self.names.get(key.mac) else "no-domain"
+            return Vif(status="pending", reason=self._missing_domain_reason(key), code=code)
+        return Vif(
+            status="pending",
+            reason=f"domain '{key.domain}' has no NIC with MAC address {key.mac}",
+            code="no-nic",
+        )
 
     def _missing_domain_reason(self, key: VifKey) -> str:
         """Return the message for a VM that does not exist in libvirt.

@@ -24,6 +24,10 @@ Network metadata is not used, because virNetworkSetMetadata requires libvirt 9.7
 """
 
 
+NO_ADDRESS_LEFT = "no address is left"
+"""This mark begins the stored problem of a NIC without a free address. All releases read it, so keep it."""
+
+
 class JoiningNic(NamedTuple):
     """A NIC of a local VM whose libvirt XML refers to a network that vswitchctl manages.
 
@@ -50,12 +54,14 @@ class NicRefusal(NamedTuple):
     mac: str
     reason: str
     remedy: str
+    code: str = "refused"
 
     @classmethod
     def of(cls, nic: JoinedNic, problem: str) -> NicRefusal:
         """Describe a problem in the form in which all releases store it, which is 'REASON; REMEDY'."""
         reason, _, remedy = problem.partition("; ")
-        return cls(nic.mac, f"NIC {nic.mac} is not in network '{nic.network}': {reason}", remedy)
+        code = "no-address" if nic.lacks_address else "refused"
+        return cls(nic.mac, f"NIC {nic.mac} is not in network '{nic.network}': {reason}", remedy, code)
 
     def __str__(self) -> str:
         return f"{self.reason}; {self.remedy}" if self.remedy else self.reason
@@ -87,6 +93,10 @@ class JoinedNic(NamedTuple):
     since: int
     exact_name: str = ""
     name_rank: int = 0
+
+    @property
+    def lacks_address(self) -> bool:
+        return self.problem.startswith(NO_ADDRESS_LEFT)
 
     @property
     def nic(self) -> JoiningNic:

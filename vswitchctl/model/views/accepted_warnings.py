@@ -39,8 +39,8 @@ class StandingWarningView(View):
     object: str = Field(description="A host, a topology, or an object such as 'shop/networks/web'.")
     state: Literal["fault", "open", "changed", "accepted", "absent"] = Field(
         description=(
-            "A 'fault' cannot be accepted. A 'changed' warning is shown again, because its facts differ from "
-            "the accepted ones. An 'absent' warning is accepted, but no host reports it now."
+            "A 'fault' cannot be accepted. A 'changed' warning is shown again, because it has got worse or "
+            "concerns something else. An 'absent' warning is accepted, but no host reports it now."
         )
     )
     texts: tuple[str, ...] = Field((), description="The present messages, each with its remedy.")

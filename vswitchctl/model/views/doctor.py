@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.views.common import OR_LATER_VALUE, OnHost
 
 Level = Literal["ok", "warning", "error"]
@@ -38,3 +39,4 @@ class FindingView(OnHost):
     code: str = Field("", description="The code by which a warning is accepted.")
     accepted: str = Field("", description="The reason with which the warning was accepted, if it was.")
     members: tuple[str, ...] = Field((), description="The addresses of the unreachable database servers.")
+    concern: Concern | None = Field(None, description="The facts that matter, if they are known.")

@@ -7,11 +7,14 @@ from typing import Any
 
 from pydantic import Field
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.state.intent import GenerationKind
 from vswitchctl.model.topology import Qos, RouterRoute
 from vswitchctl.model.views.common import RequestBody, Status, View
 from vswitchctl.model.views.topology import TopologyDocument
+from typing import Self
+from collections.abc import Iterable
 
 
 class DeclaredView(View):
@@ -192,6 +195,11 @@ class DocumentFindingView(View):
     )
     message: str
     remedy: str = ""
+    concern: Concern | None = Field(None, description="The facts that matter, if they are known.")
+
+    @classmethod
+    def of_all(cls, findings: Iterable[object]) -> tuple[Self, ...]:
+        return tuple(cls.model_validate(finding, from_attributes=True) for finding in findings)
 
 
 class AclCostView(View):

@@ -9,6 +9,7 @@ from pydantic import Field
 
 from vswitchctl.model.views.acls import RuleHits, merge_rule_hits
 from vswitchctl.model.views.common import View
+from vswitchctl.model.views.entities import DocumentFindingView
 from vswitchctl.model.views.interruptions import InterruptionView, merge_interruptions
 from vswitchctl.model.views.warnings import WarningView, WithWarnings, merge_warnings
 
@@ -448,6 +449,9 @@ class PlanView(WithWarnings):
     )
     findings: tuple[str, ...] = Field(
         (), description="The warnings about the topology file in the request, with their line numbers."
+    )
+    finding_details: tuple[DocumentFindingView, ...] = Field(
+        (), description="The fields of each of `findings`."
     )
     declared: DeclaredPlan | None = Field(
         None,

@@ -31,6 +31,7 @@ class NicView(View):
     portgroup: str = ""
     mtu: int = Field(0, description="The MTU of the NIC in bytes, or 0 if the domain XML sets no MTU.")
     link_up: bool = True
+    code: str = Field("", description="The kind of `reason`, such as 'no-domain', if it has a name.")
     warning: WarningView | None = Field(None, description="The warning, if `reason` says nothing else.")
     accepted: str = Field("", description="The reason with which `warning` was accepted, if it was.")
     device: str = Field(

@@ -7,7 +7,9 @@ from typing import Final, Self
 
 from pydantic import Field, computed_field
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.views.common import View
+from vswitchctl.model.warning_kinds import VALIDATION_PREFIX
 
 VALIDATION: Final = "validation"
 """The code of the warnings that the checks of a topology give."""
@@ -25,8 +27,6 @@ SITE_CODES: Final = frozenset(
 )
 """The codes of the warnings that follow from the database alone, and therefore name no host."""
 
-_VALIDATION_PREFIX: Final = "topology: warning: "
-"""Clients of release 0.9.0 recognise a warning of the validation by this prefix."""
 
 
 class WarningView(View):
@@ -43,6 +43,7 @@ class WarningView(View):
         False, description="True if validating the submitted document alone gives the same warning."
     )
     accepted: str = Field("", description="The reason with which the warning was accepted, if it was.")
+    concern: Concern | None = Field(None, description="The facts that matter, if they are known.")
 
     def __str__(self) -> str:
         return f"{', '.join(self.hosts)}: {self.text}" if self.hosts else self.text
@@ -82,7 +83,7 @@ class WithWarnings(View):
     @property
     def warnings(self) -> tuple[str, ...]:
         return tuple(
-            f"{_VALIDATION_PREFIX}{warning}" if warning.code == VALIDATION else str(warning)
+            f"{VALIDATION_PREFIX}{warning}" if warning.code == VALIDATION else str(warning)
             for warning in self.warning_details
         )
 

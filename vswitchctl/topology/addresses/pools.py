@@ -14,6 +14,7 @@ from itertools import chain
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.joined_nics import NO_ADDRESS_LEFT
 from vswitchctl.model.topology import Namespace, Topology, Tun
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.ranges import AddressSequence, Span, SpanSet, without
@@ -25,12 +26,6 @@ from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 
 SLAAC_LENGTH = 64
 """SLAAC works only in a /64, because interface identifiers have 64 bits (RFC 4291 section 2.5.1)."""
-
-NO_ADDRESS_LEFT = "no address is left"
-"""The first words of the error message for an address pool that has no free IP address.
-
-The same text is recorded as the reason when a VM's NIC is rejected for lack of an address.
-"""
 
 
 class NamedAddresses:
@@ -263,11 +258,11 @@ class SubnetPool:
             position = self._skip_to[position]
         if self._has_range:
             raise Conflict(
-                f"no address is left in the address range of network '{self._name}'",
+                f"{NO_ADDRESS_LEFT} in the address range of network '{self._name}'",
                 "widen the network's 'range'",
             )
         raise Conflict(
-            f"no address is left in subnet {self._subnet} of network '{self._name}'",
+            f"{NO_ADDRESS_LEFT} in subnet {self._subnet} of network '{self._name}'",
             "add another subnet, or remove interfaces",
         )
 

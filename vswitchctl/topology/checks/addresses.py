@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.spellings import as_numbers
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import Namespace
@@ -291,13 +292,25 @@ def _check_address_in_subnet(
         return
     if length != address.max_prefixlen:
         message = f"prefix length /{length} differs from the prefix length of subnet {subnet}"
-        yield Issue(path, message, f"write {address.ip}/{subnet.prefixlen}", "warning")
+        yield Issue(
+            path,
+            message,
+            f"write {address.ip}/{subnet.prefixlen}",
+            "warning",
+            concerning("prefix-length", length, subnet),
+        )
     elif _is_cut_off(subject, placed, subnet):
         message = (
             f"the namespace cannot reach its neighbors. Address {address} has a /32 or /128 prefix, so the "
             f"namespace needs a gateway to send packets. Subnet {subnet} has no gateway"
         )
-        yield Issue(path, message, f"write {address.ip}/{subnet.prefixlen}", "warning")
+        yield Issue(
+            path,
+            message,
+            f"write {address.ip}/{subnet.prefixlen}",
+            "warning",
+            concerning("no-neighbours", address),
+        )
 
 
 def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -> bool:
@@ -419,7 +432,13 @@ def check_mtus(subject: Subject) -> Iterator[Issue]:
                 f"MTU {mtu} is smaller than the MTU of network '{name}', which is {network.mtu}, so larger "
                 "frames to this interface are lost"
             )
-            yield Issue(path, message, "use the same MTU for all interfaces of a network", "warning")
+            yield Issue(
+                path,
+                message,
+                "use the same MTU for all interfaces of a network",
+                "warning",
+                concerning("small-mtu", name, extent=network.mtu - mtu),
+            )
 
 
 def check_ipv6_mtus(subject: Subject) -> Iterator[Issue]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
@@ -81,6 +82,7 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
                 "get the address of a machine on the physical LAN",
                 "set the network's 'range' to unused addresses, or list the used addresses under 'reserved'",
                 "warning",
+                concerning("no-range", *unlimited),
             )
 
 

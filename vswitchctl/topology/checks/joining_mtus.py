@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph.mtu import find_mtus_after_joining, network_mtus
 
@@ -27,4 +28,10 @@ def check_mtus_after_joining(subject: Subject) -> Iterator[Issue]:
                 "VMs join on further hosts, because of the tunnels. Running VMs then lose large packets"
             )
             remedy = f"set 'mtu: {mtu}' in the network, or raise the MTU of the underlay and the hosts' 'mtu'"
-            yield Issue(("networks", name, "mtu"), message, remedy, "warning")
+            yield Issue(
+                ("networks", name, "mtu"),
+                message,
+                remedy,
+                "warning",
+                concerning("mtu-drops", name, extent=current[name] - mtu),
+            )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nodes import external_bridges, is_managed_bridge
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
@@ -231,7 +232,7 @@ def check_missing_links(subject: Subject) -> Iterator[Issue]:
             is_vm_vlan = isinstance(placed.node, Vm) and tag_of(placed.end)
             end = carrier_of(placed.end) if is_vm_vlan else placed.end
             remedy = f"add 'bridge: BRIDGE' to the interface, or add a link: {{ends: [\"{end}\", BRIDGE]}}"
-            yield Issue(placed.path, message, remedy, "warning")
+            yield Issue(placed.path, message, remedy, "warning", concerning("unlinked", placed.end))
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Uplink) and name not in linked_ends:
             message = f"uplink '{name}' is not linked to a bridge"
@@ -326,7 +327,9 @@ def check_networks_connected(subject: Subject) -> Iterator[Issue]:
                 f"network '{name}' is split into {len(parts)} parts that have no path between them: {listed}"
             )
             remedy = "add links between bridges to connect the separate parts of the network"
-            yield Issue(("networks", name), message, remedy, "warning")
+            yield Issue(
+                ("networks", name), message, remedy, "warning", concerning("split", name, *map(min, parts))
+            )
         else:
             yield from _check_joining_bridges(subject, name, external)
 
@@ -349,7 +352,13 @@ def _check_joining_bridges(subject: Subject, network: str, external: list[str]) 
             f"network: {list_some(cut_off)}"
         )
         remedy = "connect the hosts with an overlay, or carry the network in a node of kind 'lan'"
-        yield Issue(("networks", network, "libvirt"), message, remedy, "warning")
+        yield Issue(
+            ("networks", network, "libvirt"),
+            message,
+            remedy,
+            "warning",
+            concerning("joins-without-path", network, *cut_off),
+        )
 
 
 def _check_external_loops(subject: Subject, network: str, groups: list[frozenset[str]]) -> Iterator[Issue]:
@@ -368,4 +377,10 @@ def _check_external_loops(subject: Subject, network: str, groups: list[frozenset
             remedy = (
                 "in that case, remove the tunnels between their hosts, or give each bridge its own network"
             )
-            yield Issue(("networks", network), message, remedy, "warning")
+            yield Issue(
+                ("networks", network),
+                message,
+                remedy,
+                "warning",
+                concerning("external-loop", network, *sorted(bridges)),
+            )

@@ -13,6 +13,7 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.entity_id import entity_id, split_entity
@@ -49,13 +50,15 @@ Without this limit, checking a document that is full of unknown names could take
 class Issue(NamedTuple):
     """An error or warning from a check, without a file name or line number.
 
-    `path` locates the problem in the topology, for example ('links', 3, 'ends', 0).
+    `path` locates the problem in the topology, for example ('links', 3, 'ends', 0). A warning needs a
+    `concern`, whose kind no other check uses.
     """
 
     path: Path
     message: str
     remedy: str = ""
     severity: Severity = "error"
+    concern: Concern | None = None
 
 
 class WiredLink(NamedTuple):

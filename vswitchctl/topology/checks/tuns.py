@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.topology import Interface, Tun
 from vswitchctl.topology.checks.names import device_problem
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -42,7 +43,9 @@ def check_tun_subnets_allowed(subject: Subject) -> Iterator[Issue]:
                     "add the subnet to the 'allowed' key of an interface. For example, write this YAML: "
                     f"{first}: {{allowed: [{{ip: {subnet}}}]}}"
                 )
-                yield Issue(("nodes", name, "ip"), message, remedy, "warning")
+                yield Issue(
+                    ("nodes", name, "ip"), message, remedy, "warning", concerning("tun-dropped", name, subnet)
+                )
 
 
 def _passes_port_security(

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -67,6 +68,7 @@ def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
             message,
             f"write {shown(f'{name.network}/{domain}')} to refer to the VM without a port number",
             "warning",
+            concerning("port-in-name", name.domain_name),
         )
 
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.document import Finding
@@ -172,7 +173,8 @@ def warn_of_overridden_edge(
         "delete 'ends' from each edge that you have changed or whose vertices you have renamed. To select "
         "one of several interfaces, set 'interface'"
     )
-    _warn(source, link.place, OVERRIDDEN_EDGE, message, remedy)
+    concern = concerning("overridden-edge", *vertices)
+    source.findings.append(Finding("warning", *link.place, OVERRIDDEN_EDGE, message, remedy, concern))
 
 
 def _parse_weight(value: Any) -> float:

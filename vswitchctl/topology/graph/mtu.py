@@ -15,6 +15,7 @@ from heapq import nlargest
 from ipaddress import ip_interface
 from typing import NamedTuple
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import GRAPH, SHARED_VERSIONS, derived
 from vswitchctl.model.document.placement import (
     HOME,
@@ -28,6 +29,8 @@ from vswitchctl.model.entity_id import interface_id
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import DEFAULT_MTU, VifKey
 from vswitchctl.model.topology import Host, Topology, Uplink, Vm
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.model.warning_kinds import VM_MTU_TOO_LARGE
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.encryption import WIREGUARD_OVERHEAD, encrypted_overlays
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
@@ -137,8 +140,8 @@ def _find_uplink_places(topology: Topology) -> Mapping[str, set[str]]:
 
 def describe_mtu_problem(
     topology: Topology, end: str, xml_mtu: int | None, mtus: Mapping[str, int]
-) -> tuple[str, str] | None:
-    """Return a message and a remedy if the MTU of a VM's NIC is too large, or else None.
+) -> WarningView | None:
+    """Return a warning if the MTU of a VM's NIC is too large, or else None.
 
     `xml_mtu` is 0 if the NIC's XML sets no MTU, and None if the NIC is unknown. `mtus` has the MTU of
     each network.
@@ -156,12 +159,14 @@ def describe_mtu_problem(
     learns_mtu = not xml_mtu and largest.ip and topology.networks[network].dhcp is not None
     if sent <= carried or learns_mtu:
         return None
-    return (
-        (
+    return WarningView(
+        code=VM_MTU_TOO_LARGE,
+        concern=concerning("network", network, extent=sent - carried),
+        message=(
             f"the VM's NIC has MTU {sent}, but network '{network}' supports only MTU {carried}, so larger "
             "packets are lost unless the guest lowers its MTU"
         ),
-        (
+        remedy=(
             f"add <mtu size='{carried}'/> to the <interface> element in the VM's XML. Then shut down "
             "the VM and start it again. Alternatively, detach the NIC and reattach it with 'vswitchctl "
             "vm attach'"
@@ -169,10 +174,8 @@ def describe_mtu_problem(
     )
 
 
-def find_mtu_problems(
-    topology: Topology, xml_mtu: Callable[[VifKey], int | None]
-) -> Iterator[tuple[str, str, str]]:
-    """Yield (interface, message, remedy) for each VM interface whose MTU exceeds its network's MTU.
+def find_mtu_problems(topology: Topology, xml_mtu: Callable[[VifKey], int | None]) -> Iterator[WarningView]:
+    """Yield a warning for each VM interface whose MTU exceeds its network's MTU.
 
     The function `xml_mtu` returns the value that `describe_mtu_problem` takes.
     """
@@ -183,7 +186,7 @@ def find_mtu_problems(
                 nic_mtu = xml_mtu(VifKey(node.domain, mac))
                 problem = describe_mtu_problem(topology, f"{name}:{mac}", nic_mtu, path_mtus)
                 if problem is not None:
-                    yield interface_id(name, mac), *problem
+                    yield problem.model_copy(update={"entity": interface_id(name, mac)})
 
 
 class _Tunnels(NamedTuple):

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.datapath_ids import is_hexadecimal
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Place, path_text, place_of
@@ -26,7 +27,17 @@ def ambiguous_dpid_warnings(data: Mapping[str, Any], file: Place) -> list[Findin
         place = place_of(data, path, file)
         message = f"the datapath ID is read as the decimal number {number}, although it is a string"
         remedy = f'write {number} without quotes, or "0x{number}" if you mean a hexadecimal number'
-        warnings.append(Finding("warning", place.file, place.line, path_text(path), message, remedy))
+        warnings.append(
+            Finding(
+                "warning",
+                place.file,
+                place.line,
+                path_text(path),
+                message,
+                remedy,
+                concerning("decimal-dpid"),
+            )
+        )
     return warnings
 
 

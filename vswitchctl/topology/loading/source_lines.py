@@ -65,6 +65,7 @@ class SourceLocator:
                 path_text(path),
                 issue.message,
                 self._remedy(issue),
+                issue.concern,
             )
 
     def _remedy(self, issue: Issue) -> str:

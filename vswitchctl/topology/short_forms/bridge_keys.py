@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.loading.error_messages import kind_of
@@ -164,7 +165,13 @@ def _warn_of_unused(expansion: Expansion, node: str, key: BridgeKey, *, has_inte
     else:
         message = f"'bridge: {key.bridge}' has no effect, because node '{node}' has no interfaces"
         remedy = "remove the 'bridge' key, or add an interface"
-    expansion.report(key.origin, message, remedy, "warning")
+    expansion.report(
+        key.origin,
+        message,
+        remedy,
+        "warning",
+        concerning("bridge-overridden" if has_interfaces else "bridge-unused"),
+    )
 
 
 def _describe_conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Any, Final, NamedTuple, TypeGuard
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.topology import NAME
 from vswitchctl.topology.checks.subject import MAX_SUGGESTIONS
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding, Severity
@@ -58,11 +59,20 @@ class Expansion:
         """Records which shorthand key produced each generated entry, so that errors can point to that key."""
         self._suggestion_count = 0
 
-    def report(self, origin: Origin, message: str, remedy: str, severity: Severity = "error") -> None:
+    def report(
+        self,
+        origin: Origin,
+        message: str,
+        remedy: str,
+        severity: Severity = "error",
+        concern: Concern | None = None,
+    ) -> None:
         """Add an error or a warning about the shorthand key at `origin`."""
         file, line = origin.place
         if len(self.findings) < MAX_FINDINGS:
-            self.findings.append(Finding(severity, file, line, path_text(origin.path), message, remedy))
+            self.findings.append(
+                Finding(severity, file, line, path_text(origin.path), message, remedy, concern)
+            )
         elif len(self.findings) == MAX_FINDINGS:
             self.findings.append(Finding("error", file, 0, "", *TOO_MANY_ERRORS))
 

@@ -69,10 +69,10 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   const plan = await planDocument(document);
   const name = plan.topology;
   const before = plan.generation ? await loadFile(name) : undefined;
-  const lists = (entries: { message: string }[] | undefined, message: string) =>
-    entries?.some((entry) => entry.message === message);
+  const accepted = new Set(plan.accepted_warnings?.map(identify));
+  const shown = new Set(plan.warning_details?.map(identify));
   const warnings = ofSeverity("warning")
-    .filter(({ message }) => !lists(plan.accepted_warnings, message) || lists(plan.warning_details, message))
+    .filter((finding) => !accepted.has(identify(finding)) || shown.has(identify(finding)))
     .map(describeFinding);
   if (base?.topology === name) refuseIfChanged(base, before);
   else if (base)
@@ -130,12 +130,16 @@ export async function proposeEdits(base: AppliedFile, edits: FileEdit[]): Promis
   return proposal;
 }
 
+/** Return a key that is the same for two reports of one problem, even if its line has moved. */
+function identify({ concern, message }: Pick<Finding, "concern" | "message">): string {
+  return JSON.stringify(concern ?? message);
+}
+
 /** Return the notes that the text `before` does not have, such as one about a rule that is now hidden. */
 async function newNotes(before: TextFile, notes: Finding[] = []): Promise<Finding[]> {
   if (!notes.length) return [];
-  const withoutLines = ({ message }: Finding) => message.replace(/:\d+\)/g, ")");
-  const known = new Set((await checkText(before)).findings.map(withoutLines));
-  return notes.filter((note) => !known.has(withoutLines(note)));
+  const known = new Set((await checkText(before)).findings.map(identify));
+  return notes.filter((note) => !known.has(identify(note)));
 }
 
 /** Return the last confirmed generation while a timer runs. It is 0 if no generation was ever confirmed. */
