@@ -35,12 +35,11 @@ def test_an_ordinary_host_sends_only_from_its_own_endpoints(pair: Lab) -> None:
     assert status_of(pair, GrantedRequest("hv2", "hv1", "POST", "/api/v1/pings"), "guessed") == 403
 
 
-def test_a_stopped_daemon_or_an_older_release_leaves_its_senders_unknown(pair: Lab, tmp_path: Path) -> None:
+def test_a_stopped_daemon_sends_nothing_but_the_previous_release_does(pair: Lab, tmp_path: Path) -> None:
     pair.run("hv2", "sh", "-c", "kill -KILL $(cat /run/vswitchctl/daemon.pid)")
     unsent = unsent_pairs(pair, "hv1")
     assert unsent.keys() == {"two:eth0", "mover:eth0"} and "host 'hv2'" in unsent["two:eth0"]
     release = installed(tmp_path, PREVIOUS_RELEASE.commit)
     pair.run("hv2", "env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl", "up")
     until(lambda: pair.in_sync("hv2"), "hv2 is in sync")
-    unsent = unsent_pairs(pair, "hv1")
-    assert unsent.keys() == {"two:eth0", "mover:eth0"} and "0.11.0 or later" in unsent["two:eth0"], unsent
+    assert unsent_pairs(pair, "hv1") == {}

@@ -137,9 +137,8 @@ def test_hosts_that_disagree_cause_no_loop(tmp_path: Path, monkeypatch: pytest.M
             assert_all_works(traffic)
         wait_for_failures(lab)
         with unable_to_send(lab, "hv3", "plain"):
-            lab.wait_for_problem("VLAN 105", "needs release 0.11.0 on all hosts", host="hv3")
-            copies = traffic.count_broadcasts()
-            assert (copies["plain-1>plain-2"], copies["plain-3>plain-2"], max(copies.values())) == (1, 0, 1)
+            lab.wait_for_problem("VLAN 105", "takes a detour", host="hv3")
+            assert_all_works(traffic)
             lab.run("hv1", "vswitchctl", "restart")
             assert_all_works(traffic)
             lab.ok("fail", "daemon", "hv1")

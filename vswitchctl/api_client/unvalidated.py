@@ -8,7 +8,7 @@ from typing import Any, Final
 
 PLAN_FIELDS: Final = frozenset({
     "topology", "generation", "changes", "flows", "warning_details", "foreign", "addresses", "findings",
-    "rule_hits", "accepted_warnings", "finding_details",
+    "rule_hits", "absent_hosts", "accepted_warnings", "finding_details",
 })  # fmt: skip
 """The JSON fields that `vswitchctl apply` requires in the daemon's reply to a plan request."""
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 from vswitchctl.errors import Outdated
 from vswitchctl.intent.topologies.allocation import allocate_rules
@@ -84,7 +84,6 @@ class ProposedChange(BaseModel):
 
     - `outline` is a hash of the names in the stored topology to which the change applies.
     - `sources` contains all 'file:line' locations if the plan lists single flows, and is otherwise empty.
-    - `warnings` is empty. It is still sent, because release 0.10.0 requires the field.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
@@ -99,7 +98,8 @@ class ProposedChange(BaseModel):
     vnis: NumberChanges
     kept: tuple[str, ...]
     sources: dict[str, str]
-    warnings: tuple[str, ...] = ()
+    # Allowance for 0.11.0: it still sends this field, which is always empty.
+    warnings: tuple[str, ...] = Field((), exclude=True)
 
 
 def encode_proposal(proposal: Proposal, *, with_sources: bool) -> ProposedChange | None:
@@ -119,7 +119,6 @@ def encode_proposal(proposal: Proposal, *, with_sources: bool) -> ProposedChange
         vnis=_diff_numbers(old.vnis, new.vnis),
         kept=proposal.kept,
         sources=dict(new.sources) if with_sources else {},
-        warnings=(),
     )
 
 

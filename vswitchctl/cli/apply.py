@@ -193,8 +193,7 @@ def _format_success(operation: OperationView, plan: PlanView | None) -> str:
     The daemon counts only its own host's changes, so the total for several hosts is taken from `plan`.
     """
     changes = counted(operation.total, "change")
-    # The reply of an older daemon lacks the field, and `apply` reads it without a model's defaults.
-    absent = [progress.host for progress in operation.hosts if getattr(progress, "absent", False)]
+    absent = [progress.host for progress in operation.hosts if progress.absent]
     if operation.hosts and plan is not None:
         # `operation.hosts` lists only the other hosts.
         hosts = counted(len(operation.hosts) + 1 - len(absent), "host")

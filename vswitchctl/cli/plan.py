@@ -182,7 +182,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     yield from interruption_lines(view.interruptions, verbose=verbose)
     yield from rule_hit_lines(view.rule_hits, verbose=verbose)
     yield from unmatched_lines(declared.unmatched_vms, verbose=verbose)
-    if getattr(view, "absent_hosts", ()):  # The reply of an older daemon lacks the field.
+    if view.absent_hosts:
         yield _unstyled_line(f"Not in the plan: {describe_absence(view.absent_hosts)}")
     yield from _warning_lines(view, document, verbose)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import zip_longest
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -132,13 +131,11 @@ def _join_names(names: tuple[str, ...]) -> str:
 
 
 def _unconfirmed_lines(view: StatusView) -> Iterator[str]:
-    # A daemon of release 0.10.0 does not say what a rollback interrupts.
-    for change, rollback in zip_longest(view.unconfirmed, view.rollbacks):
+    for change, rollback in zip(view.unconfirmed, view.rollbacks, strict=True):
         yield f"Not confirmed: {change}"
-        if rollback is not None:
-            effects = [f"The rollback {interruption.message}" for interruption in rollback.interruptions]
-            for line in first_lines(effects, MAX_PROBLEMS, "interruption"):
-                yield f"  {line}"
+        effects = [f"The rollback {interruption.message}" for interruption in rollback.interruptions]
+        for line in first_lines(effects, MAX_PROBLEMS, "interruption"):
+            yield f"  {line}"
 
 
 def _closing_lines(view: StatusView, verbose: bool = False) -> Iterator[str]:

@@ -211,7 +211,7 @@ def moved_taps(
         if device in ovs.foreign_ports:
             moved.add((device, ovs.foreign_ports[device]))
         else:
-            current = _current_bridge(netlink, device)
+            current = netlink.taps[device]
             if current and current != without_settings(tap.former):
                 moved.add((device, tap.master))
     own_bridges = {network.bridge for network in domains.networks if is_ours(network.uuid)}
@@ -223,20 +223,6 @@ def moved_taps(
             if bridge in own_bridges and bridge != nic.bridge:
                 moved.add((nic.device, bridge))
     return frozenset(moved)
-
-
-def _current_bridge(netlink: ObservedNetlink, device: str) -> str:
-    """Return the Linux bridge that a TAP device is in, or ''.
-
-    Up to release 0.8.0, a checksum detour had a Linux bridge with the same owner as the TAP device. Such a
-    bridge does not count, because the NIC has neither come from there nor may it return there.
-    """
-    owned_tap = netlink.owned.taps.get(device)
-    name = netlink.taps[device]
-    bridge = netlink.owned.linux_bridges.get(name)
-    if owned_tap is not None and bridge is not None and bridge.owner == owned_tap.owner:
-        return ""
-    return name
 
 
 class _Host(NamedTuple):
@@ -307,7 +293,7 @@ class _NicLocator:
         owned_tap = self._netlink.owned.taps.get(device)
         port_marks = self._port_marks.get(device)
         return _Tap(
-            master=_current_bridge(self._netlink, device) if bridge else "",
+            master=self._netlink.taps[device] if bridge else "",
             former=bridge if owned_tap is None else owned_tap.former,
             is_marked=owned_tap is not None,
             has_port=port_marks is not None,
@@ -336,7 +322,7 @@ class _NicLocator:
                     device=device,
                     vm=marks.vm_id,
                     interface_id=marks.iface_id,
-                    master=_current_bridge(self._netlink, device),
+                    master=self._netlink.taps[device],
                     linux_bridge=owned_tap.former,
                     ovs_bridge=marks.former,
                     status="stale",

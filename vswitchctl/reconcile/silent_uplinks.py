@@ -34,7 +34,7 @@ class LanUplink(NamedTuple):
         topology = self.stored.topology.name
         avoided = (verdict.networks or self.networks) & networks_with_detour(self.stored, self.name)
         if avoided == self.networks:
-            yield topology, *self.link  # Release 0.10.0 understands this report too.
+            yield topology, *self.link
             return
         for network in avoided:
             yield topology, *failed_in_network(self.name, network)

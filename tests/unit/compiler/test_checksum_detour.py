@@ -24,7 +24,6 @@ from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.state.domains import ObservedDomains, Vif, VmFacts
 from vswitchctl.model.state.resources import (
     Facts,
-    LinuxBridgeSpec,
     NetlinkState,
     ObservedNetlink,
     Owner,
@@ -87,20 +86,6 @@ def test_it_is_the_same_when_libvirt_says_so_again() -> None:
     again = where(ObservedDomains((domain(ethernet),)), as_made(made), ovs(dict(made.ovs.ports)))
     assert again.ours
     assert wired(again).netlink == made.netlink
-
-
-def test_the_linux_bridge_of_an_older_detour_is_not_taken_for_the_bridge_of_libvirt() -> None:
-    made = wired(JOINED)
-    older = replace(
-        made.netlink,
-        linux_bridges={"between": LinuxBridgeSpec(LINK, 1500)},
-        taps={"vnet0": TapSpec(LINK, "virbr0", "between")},
-    )
-    there = ObservedNetlink(older, {}, {}, {}, taps={"vnet0": "between"})
-    running = domain(nic(type="bridge", bridge="virbr0", host_checksum=True))
-    upgraded = wired(where(ObservedDomains((running,)), there, ovs(dict(made.ovs.ports))))
-    assert upgraded.netlink.taps == {"vnet0": TapSpec(LINK, "virbr0")}
-    assert (upgraded.netlink.veths, upgraded.netlink.linux_bridges) == (made.netlink.veths, {})
 
 
 def test_a_nic_without_a_detour_has_a_warning_on_the_userspace_datapath() -> None:

@@ -262,7 +262,7 @@ def test_the_header_does_not_look_fine_while_the_health_is_unknown(healthy_page:
     expect(page.locator("#health.bad")).to_have_text("The health of the network is unknown: overloaded")
     expect(card(page, "Components")).not_to_contain_text("working")
     page.route("**/health?*", lambda route: route.fulfill(status=404, json={"detail": "no such route"}))
-    expect(page.locator("#health.neutral")).to_contain_text("too old to report health")
+    expect(page.locator("#health.bad")).to_have_text("The health of the network is unknown: no such route")
 
 
 def test_a_view_says_that_some_of_its_data_is_still_loading(open_ui) -> None:

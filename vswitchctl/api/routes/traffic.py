@@ -31,8 +31,8 @@ def traffic(
 ) -> tuple[HostTraffic, ...]:
     """List the allowed and the dropped traffic of each host, with the rule that decides.
 
-    The list has one item for each host that runs release 0.8.0 or later. Allowed traffic is listed only if a
-    stateful ACL or NAT tracks its connections. Dropped traffic is listed for about 10 seconds.
+    The list has one item for each host. Allowed traffic is listed only if a stateful ACL or NAT tracks its
+    connections. Dropped traffic is listed for about 10 seconds.
     """
     return (host.traffic.current(topology),)
 

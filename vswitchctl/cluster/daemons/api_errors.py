@@ -103,7 +103,7 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
         return InvalidTopology(tuple(_parse_finding(item) for item in problem.findings))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
-    # Treat every HTTP 404 as NotFound, because older daemons may omit the error type.
+    # Treat every HTTP 404 as NotFound, whatever error type the reply names.
     if problem.status == 404:
         return NotFound(message, problem.remedy)
     # A valid request can time out on an overloaded daemon, so the client may retry (RFC 9110, 15.5.9).

@@ -65,10 +65,7 @@ def describe_detour(stored: Stored, uplink: UplinkPlace, networks: set[str]) -> 
     links = wires(infrastructure(stored.topology), stored.failed)
     if all(links.is_down(uplink.port.bridge, uplink.name, network) for network in networks):
         return "Its traffic takes a detour"
-    return (
-        "Traffic cannot avoid it until the intent database has recorded the failure, which for single "
-        "networks needs release 0.11.0 on all hosts"
-    )
+    return "Traffic cannot avoid it until the intent database has recorded the failure"
 
 
 def _observe_uplink(uplink: UplinkPlace, ovs: ObservedOvs | None, judge: UplinkJudge) -> Fault:

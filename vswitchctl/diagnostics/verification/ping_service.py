@@ -14,7 +14,7 @@ from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS, Peers
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.diagnostics.verification.ping import default_timeout, send_pings
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair, choose_pairs
-from vswitchctl.errors import Conflict, Forbidden, NotFound, Unreachable, VswitchctlError
+from vswitchctl.errors import Conflict, Forbidden, Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.identifiers import split_end
@@ -119,10 +119,6 @@ class PingService:
             raise Forbidden(
                 "only a member of the database cluster may send pings from other hosts",
                 f"run the command on a member, or on host '{host}'",
-            ) from error
-        except NotFound as error:
-            raise NotFound(
-                error.message, "check that the host runs release 0.11.0 or later: vswitchctl show hosts"
             ) from error
         except ValidationError as error:
             raise Unreachable("its daemon sent a malformed reply") from error

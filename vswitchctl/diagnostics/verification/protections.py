@@ -53,7 +53,7 @@ def site_protections(
     for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # Older vswitchctl versions may not support this API call.
+        except VswitchctlError as error:
             reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(

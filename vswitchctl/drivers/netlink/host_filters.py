@@ -104,16 +104,10 @@ class HostFilters:
 
         The next `repair` adds the filters, and reports any qdisc that the kernel has refused. Raises
         ApplyError if the kernel does not reply.
-
-        Redirects are added at once, because they must take over before the first reconcile pass deletes the
-        Linux bridges of the checksum detours that release 0.8.0 has built.
         """
         for need in self._needs(root, ForeignDevices(), self._filters):
             index = need.link.index
-            ours = self._filters(index).ours
-            if isinstance(need.kind, Redirect) and ours != need.kind:
-                self._set({index: need.kind})
-            elif need.kind is not None and ours is None:
+            if need.kind is not None and self._filters(index).ours is None:
                 self._run({index: ingress_filter.add_qdisc(index)})
 
     def drop_ingress_qdisc(self, index: int) -> None:

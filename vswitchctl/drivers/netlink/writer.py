@@ -495,7 +495,7 @@ def _initial_mac(end: VethEnd) -> str | None:
 
 
 def _loopback_request(spec: NamespaceSpec) -> bytes:
-    """Bring up the loopback device. Its alias is for people, and for releases up to 0.10.0, which read it."""
+    """Bring up the loopback device. Its alias tells people who owns the namespace."""
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 

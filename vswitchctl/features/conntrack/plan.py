@@ -74,15 +74,14 @@ class _Risks:
 
 
 def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str) -> bool:
-    """Check whether a router with NAT rules gets other rules or another name, or loses its entries."""
+    """Check whether a router with NAT rules gets other rules, is removed or loses its entries."""
     rules = translations(before.topology, router)
     if rules is None:
         return False
-    # A host with release 0.9.0 flushes the zone of a renamed router, so a new name is a risk too.
-    if rewiring.router_after(router) != router:
+    successor = rewiring.router_after(router)
+    if successor is None or rules != translations(after.topology, successor):
         return True
-    entity = Section.ROUTERS.id(router)
-    return not keeps_zone(before, after, entity, entity) or rules != translations(after.topology, router)
+    return not keeps_zone(before, after, Section.ROUTERS.id(router), Section.ROUTERS.id(successor))
 
 
 def _find_tightened(rewiring: Rewiring) -> set[str]:

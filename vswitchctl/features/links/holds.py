@@ -98,7 +98,7 @@ class LinkHolds:
         self._wait_until(lambda snapshot: all(one.link != link for one in snapshot.verdicts.flapping))
 
     def _end_wait_on(self, host: str, path: str, number: int) -> None:
-        """Ask another host to end its wait. A stopped daemon has none, and neither has release 0.10.0."""
+        """Ask another host to end its wait. It has none if its daemon is stopped or lacks the link."""
         granted = GrantedRequest(self._loop.host, host, "DELETE", path)
         with self._local_store.grant(granted) as secret, suppress(Unreachable, NotFound, Forbidden):
             query = (("number", str(number)),)
@@ -116,8 +116,8 @@ class LinkHolds:
             self._peers.ask(host, request)
         except NotFound as error:
             raise Conflict(
-                f"host {host} cannot hold the link down, because it lacks the link or has an older release",
-                f"wait until host {host} is in sync, or upgrade it",
+                f"host {host} cannot hold the link down, because it lacks the link",
+                f"wait until host {host} is in sync",
             ) from error
 
     def _wait_for_flows(self, stored: Stored, link: Hop, *, is_held: bool) -> None:

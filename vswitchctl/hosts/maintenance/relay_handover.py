@@ -1,7 +1,6 @@
 """Make other hosts forward the traffic that passes through this host while it is in maintenance.
 
-The host reports the tunnels of that traffic as failed. Every release then chooses the same paths, whereas
-release 0.10.0 would not know a rule that is derived from the maintenance itself.
+The host reports the tunnels of that traffic as failed, so all hosts choose the same paths around it.
 """
 
 from __future__ import annotations

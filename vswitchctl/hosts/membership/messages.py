@@ -51,7 +51,7 @@ class Grant(Record):
     `ca_keys` maps the fingerprint of each CA to its private key. Only a member receives these keys.
 
     `backdated` maps each CA that is not valid yet to an equivalent certificate that is valid. `location`
-    is where the cluster expects the host, and is None if the member runs a release before 0.9.0.
+    is where the cluster expects the host, and is None if the host was removed.
 
     `is_current` is false if the replying member has no quorum, and therefore did not store the report.
     """

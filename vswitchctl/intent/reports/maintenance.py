@@ -19,7 +19,7 @@ from vswitchctl.topology.similar_names import suggest_name
 
 UNCHECKED_RECORD: Final = "{}"
 SAFE_RECORD: Final = '{"safe": true}'
-"""The two values of the column `record`, which release 0.10.0 does not read."""
+"""The two values of the column `record`."""
 
 
 def select_safe_hosts(rows: Iterable[tuple[str, str, str]]) -> frozenset[str]:

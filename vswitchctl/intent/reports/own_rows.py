@@ -8,29 +8,24 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from vswitchctl.drivers.ovsidl import read_decoded
 from vswitchctl.intent.topologies.tables import (
     ARRIVAL,
     CLUSTER_RECORD,
     FAILED_TUNNEL,
-    HOST,
     MAINTENANCE,
     MEMBER,
     MOVE,
 )
 from vswitchctl.model.document.placement import daemons, is_here
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import TunnelReport
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.uplink_findings import MissedUplink
-from vswitchctl.topology.graph.failed_tunnels import FailedLinks, concerns_one_network
-
-NETWORK_FAILURES_SINCE: Final = (0, 11, 0)
-"""The first release that can avoid an uplink in only some of its networks."""
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 
 
 class LocalHandovers(NamedTuple):
@@ -109,21 +104,11 @@ def read_failed_tunnels(tables: Any, intent: Intent) -> Mapping[str, FailedLinks
     """Return the links that are held down, or that either side has reported as failed, by topology name.
 
     A report counts only if its host manages one end of the link. Otherwise, a host could divert the traffic
-    between two other hosts through itself. A failure in one network counts only if all hosts of the topology
-    understand it, because they must compute the same paths.
+    between two other hosts through itself.
     """
-
-    @cache
-    def has_older_host(name: str) -> bool:
-        hosts = intent[name].hosts.union(daemons(intent[name].topology).values())
-        versions = (row.version for row in tables[HOST].rows.values() if row.name in hosts)
-        return any(parse_version(version) < NETWORK_FAILURES_SINCE for version in versions)
-
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
     for row, is_valid in judge_link_reports(tables, intent):
         if not is_valid or MissedUplink.from_ends(row.a, row.b):
-            continue
-        if concerns_one_network((row.a, row.b)) and has_older_host(row.topology):
             continue
         # A hold names its bridges in descending order, and `FailedLinks` then has both orders too.
         by_topology[row.topology].add((row.a, row.b))

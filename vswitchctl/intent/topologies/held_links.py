@@ -1,8 +1,7 @@
 """Store which links are held down for a rehearsal.
 
 A hold is a row in table Failed_Tunnel that names its two bridges in descending order, whereas the report of a
-failure names them in ascending order. Release 0.9.0 sorts the names and takes a hold for a failure, so all
-hosts agree on the paths. The row belongs to the host of one of the bridges.
+failure names them in ascending order. The row belongs to the host of one of the bridges.
 """
 
 from __future__ import annotations

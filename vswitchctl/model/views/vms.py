@@ -172,8 +172,8 @@ class MigrationWay(RequestBody):
     auto_converge: bool = Field(
         False,
         description=(
-            "If true, QEMU slows down a VM that changes its memory faster than the migration copies it. The "
-            "source host needs release 0.9.0. Default: false."
+            "If true, QEMU slows down a VM that changes its memory faster than the migration copies it. "
+            "Default: false."
         ),
     )
     time_limit: int | None = Field(
@@ -181,8 +181,8 @@ class MigrationWay(RequestBody):
         ge=1,
         le=2**31 - 1,
         description=(
-            "The seconds after which the migration of a VM is aborted, unless post-copy has begun. The "
-            "source host needs release 0.9.0. Default: no limit."
+            "The seconds after which the migration of a VM is aborted, unless post-copy has begun. "
+            "Default: no limit."
         ),
     )
     skip_port_check: bool = Field(

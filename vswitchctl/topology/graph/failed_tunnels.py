@@ -38,16 +38,9 @@ MAX_RELAYS = 2
 """The maximum number of bridges that relay traffic for a bridge with failed tunnels."""
 
 
-_LACKS: Final = " lacks "
-
-
 def failed_in_network(uplink: str, network: str) -> tuple[str, str]:
     """Return the pair that says that an uplink has failed in one network. It is sorted, and names no link."""
-    return uplink, f"{uplink}{_LACKS}{network}"
-
-
-def concerns_one_network(failure: tuple[str, str]) -> bool:
-    return _LACKS in failure[1]
+    return uplink, f"{uplink} lacks {network}"
 
 
 def held_links(failed: FailedLinks) -> set[tuple[str, str]]:

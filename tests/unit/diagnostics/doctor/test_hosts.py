@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.releases import PREVIOUS_RELEASE
 from vswitchctl.diagnostics.doctor.hosts import (
     compare_hosts,
     describe_split_brain,
@@ -85,9 +86,9 @@ def test_the_host_whose_clock_is_off_is_named(off: float, said: str) -> None:
 
 
 def test_a_registered_host_that_is_too_old_is_named_without_a_reply() -> None:
-    releases = {"hv1": "0.9.0", "hv2": "0.10.0", "hv3": ""}
+    releases = {"hv1": "0.10.0", "hv2": PREVIOUS_RELEASE.version, "hv3": ""}
     registered = [StoredHost(name, version, "") for name, version in releases.items()]
     (finding,) = compare_hosts((), registered, 0.0, 0.0)
     assert finding.level == "error" and finding.found.startswith(
-        "host hv1 runs release 0.9.0, which is too old"
+        "host hv1 runs release 0.10.0, which is too old"
     )

@@ -38,7 +38,7 @@ export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): S
   return { shared: buildCards(site, "", nodesOn("")), groups, lines };
 }
 
-/** Shorten a text such as "rate 10mbit, delay 5ms, loss 1%" to lines of two values. Older daemons send none. */
+/** Shorten a text such as "rate 10mbit, delay 5ms, loss 1%" to lines of two values. */
 function declaredLines({ emulate }: { emulate?: string }): string[] | undefined {
   if (!emulate) return undefined;
   const values = emulate.split(", ").map((value) => value.replace(/^(rate|delay) /, ""));
@@ -82,7 +82,7 @@ function describeVlans(tags: readonly number[]): string {
 
 /** An uplink is labelled with its devices, because its own name is often generated. */
 function deviceCard(node: SiteNode): Card {
-  const { kind, devices = [], vlans = [], networks } = node; // An older daemon sends neither list.
+  const { kind, devices, vlans, networks } = node;
   const carried = vlans.length ? `VLAN ${describeVlans(vlans)}` : networks.map((name) => `${name}, untagged`);
   const details = [kindName(kind), ...(kind === "uplink" ? [carried].flat() : [])];
   return { ...nodeItem(node), name: devices.join(" + ") || node.name, details, chips: [] };

@@ -1,13 +1,13 @@
 /** Identifies the user, and then starts to follow the site. */
 
 import { computed, effect, signal } from "@preact/signals";
-import { hasStatus, messageOf, token } from "../api/client";
+import { api, body, hasStatus, messageOf, token } from "../api/client";
 import { sleep } from "../api/streams";
 import { followEvents, pollEvents } from "../state/events";
 import { watchHealth } from "../state/health";
 import { hosts, networkMap } from "../state/inventory";
 import { refresh } from "../state/resource";
-import { caller, isTenant, readCaller } from "../state/session";
+import { caller, isTenant } from "../state/session";
 
 const RETRY_INTERVAL_MS = 2000;
 
@@ -19,7 +19,7 @@ export const isLoaded = computed(
 async function identifyUser(secret: string): Promise<void> {
   while (secret && secret === token.peek()) {
     try {
-      const user = await readCaller();
+      const user = await body(api.GET("/caller"));
       // The data in memory belongs to the previous token, which may have had access to other tenants.
       if (caller.value && caller.value.tenant !== user.tenant) return location.reload();
       caller.value = user;

@@ -6,7 +6,7 @@
  */
 
 import { batch, computed, signal } from "@preact/signals";
-import { absentHosts, api, body, hasStatus, messageOf, unreachableHosts, type Schemas } from "../api/client";
+import { absentHosts, api, body, messageOf, unreachableHosts, type Schemas } from "../api/client";
 import { sleep } from "../api/streams";
 import { hosts, networkMap, topologies } from "./inventory";
 import { refresh } from "./resource";
@@ -30,16 +30,12 @@ export function worstHealth(checks: readonly { health: string }[]): Problem["sev
   return SEVERITIES.find((health) => checks.some((check) => check.health === health)) ?? "";
 }
 
-/** The state is "unsupported" if the daemon is too old to report health. */
-export const healthState = signal<"pending" | "known" | "failed" | "unsupported">("pending");
+export const healthState = signal<"pending" | "known" | "failed">("pending");
 export const healthError = signal("");
 export const faults = signal<HealthCheck[]>([]);
 export const status = signal<Schemas["StatusView"] | undefined>(undefined);
 export const statusError = signal("");
 export const isStatusPending = signal(true);
-
-/** The errors and warnings of doctor, if the daemon is too old to send its warnings with the status. */
-export const doctorFindings = signal<Schemas["FindingView"][]>([]);
 
 /** The warnings that are not accepted, grouped by their code, with the most serious first. */
 export const warningKinds = computed(() => [
@@ -133,7 +129,7 @@ function withoutAbsences(checks: HealthCheck[], response: Response): HealthCheck
   return checks.filter((check) => !check.explained_by?.some((cause) => expected.has(cause)));
 }
 
-function setFaults(state: "known" | "unsupported", newFaults: HealthCheck[]): void {
+function setFaults(newFaults: HealthCheck[]): void {
   const identify = (checks: HealthCheck[]) =>
     checks
       .map(({ host, cause, name, health }) => `${host} ${cause} ${name} ${health}`)
@@ -145,7 +141,7 @@ function setFaults(state: "known" | "unsupported", newFaults: HealthCheck[]): vo
       if (healthState.value !== "pending") refresh();
     }
     if (JSON.stringify(newFaults) !== JSON.stringify(faults.value)) faults.value = newFaults;
-    healthState.value = state;
+    healthState.value = "known";
   });
 }
 
@@ -163,10 +159,9 @@ async function readFaults(): Promise<void> {
   try {
     const signal = AbortSignal.timeout(REPLY_TIMEOUT_MS);
     const { data = [], response } = await api.GET("/health", { params: { query: { faults: true } }, signal });
-    setFaults("known", [...silentHostFaults(response), ...withoutAbsences(data, response)]);
+    setFaults([...silentHostFaults(response), ...withoutAbsences(data, response)]);
   } catch (error) {
-    if (hasStatus(error, 404)) setFaults("unsupported", []);
-    else setFailed(messageOf(error));
+    setFailed(messageOf(error));
   }
   clearTimeout(lateTimer);
 }
@@ -174,21 +169,8 @@ async function readFaults(): Promise<void> {
 async function readStatus(): Promise<void> {
   const requestedSignature = signature.value;
   const options = { signal: AbortSignal.timeout(REPLY_TIMEOUT_MS) };
-  const reply = healthState.value === "unsupported" ? undefined : await body(api.GET("/status", options));
-  status.value = reply;
+  status.value = await body(api.GET("/status", options));
   statusSignature.value = requestedSignature;
-  if (reply?.warning_details) {
-    doctorFindings.value = [];
-    return;
-  }
-  // An older daemon has the texts of its warnings only in GET /doctor. That request would wait for a silent
-  // host, so the previous warnings stay while a host is down.
-  if (reply?.warnings && reply.problems.some(({ kind, severity }) => kind === "host" && severity === "down"))
-    return;
-  const findings = !reply || reply.warnings ? await body(api.GET("/doctor", options)) : [];
-  doctorFindings.value = findings.filter(({ level, cause }) =>
-    reply ? level === "warning" && !cause : level !== "ok",
-  );
 }
 
 let statusTime = -Infinity;

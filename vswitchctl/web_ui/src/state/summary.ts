@@ -4,7 +4,6 @@ import { computed } from "@preact/signals";
 import type { Tone } from "../components";
 import { count } from "../format";
 import {
-  doctorFindings,
   healthError,
   healthState,
   isStatusPending,
@@ -26,7 +25,6 @@ export const doubt = computed(() => {
 function describeTroubles(): string[] {
   const { hosts, nodes, links } = outOfSync.value;
   const reasons = problems.value.map((problem) => problem.reason);
-  const errors = doctorFindings.value.filter((finding) => finding.level === "error");
   return [
     doubt.value,
     reasons.length > 1 ? `${reasons.length} problems: ${reasons[0]}` : reasons[0],
@@ -35,24 +33,16 @@ function describeTroubles(): string[] {
     nodes.length === 1 && `${nodes[0].name} ${nodes[0].status}`,
     nodes.length > 1 && `${count(nodes.length, "node")} not in sync`,
     links.length > 0 && !nodes.length && `${count(links.length, "link")} not in sync`,
-    errors.length > 1 ? count(errors.length, "error") : errors[0]?.found,
   ].flatMap((text) => text || []);
 }
 
 export const summary = computed((): { tone: Tone; text: string } => {
   const troubles = describeTroubles();
-  const olderWarnings = doctorFindings.value.filter((finding) => finding.level === "warning");
-  const warningCount = warningKinds.value.length + olderWarnings.length;
+  const warningCount = warningKinds.value.length;
   const texts = warningCount ? [...troubles, count(warningCount, "warning")] : troubles;
   if (texts.length) return { tone: troubles.length ? "bad" : "warn", text: texts.join(" · ") };
   if (isStatusPending.value || healthState.value === "pending")
     return { tone: "neutral", text: "Checking the health …" };
-  if (healthState.value === "unsupported") {
-    return {
-      tone: "neutral",
-      text: "The network is in sync. The daemon's version is too old to report health.",
-    };
-  }
   const nodes = count(networkMap.data.value?.nodes.length ?? 0, "node");
   if (isTenant.value) return { tone: "ok", text: `No fault found in your ${nodes}` };
   return { tone: "ok", text: `All is well: ${nodes} on ${count(hosts.data.value?.length ?? 0, "host")}` };

@@ -161,7 +161,7 @@ async function readTraffic(history: TrafficHistory, signal: AbortSignal) {
   const accounted = new Set([...reports, ...gaps].map(({ host }) => host));
   for (const { name, absent } of hosts.data.peek() ?? []) {
     if (!accounted.has(name) && !absent)
-      gaps.push({ host: name, reason: "no report, because no daemon of release 0.8.0 or later replied" });
+      gaps.push({ host: name, reason: "no report, because no daemon replied" });
   }
   return { rows: history.update(reports, Date.now()), gaps: Map.groupBy(gaps, ({ reason }) => reason) };
 }

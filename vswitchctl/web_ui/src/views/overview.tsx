@@ -15,7 +15,7 @@ import type { Schemas } from "../api/client";
 import { Card, Empty, ObjectLink, View } from "../components";
 import { count, formatNumber, formatRate } from "../format";
 import { idOf, isEndpoint, nodes, ratesOf } from "../objects/nodes";
-import { doctorFindings, isStatusCurrent, outOfSync, problems, status, warningKinds } from "../state/health";
+import { isStatusCurrent, outOfSync, problems, status, warningKinds } from "../state/health";
 import { acls, hosts, networks, routers, topologies } from "../state/inventory";
 import { isOperator, isTenant } from "../state/session";
 import { doubt, summary } from "../state/summary";
@@ -100,19 +100,6 @@ function syncItems(): ProblemItem[] {
         entity: `${section}/${object.name}`,
       })),
   );
-}
-
-/** Return the results of doctor. A result that several hosts report is listed once. */
-function doctorItems(): ProblemItem[] {
-  return [...Map.groupBy(doctorFindings.value, (finding) => finding.found).values()].map((group) => {
-    const names = group.map((finding) => finding.host);
-    return {
-      ...group[0],
-      severity: group[0].level,
-      reason: `${names.join(", ")}: ${group[0].found}`,
-      hosts: names,
-    };
-  });
 }
 
 /** Return one item for each kind of warning. */
@@ -249,7 +236,7 @@ export function Overview() {
           </>
         }
       />
-      <ProblemCard title="Reported by vswitchctl doctor" items={[...doctorItems(), ...warningItems()]} />
+      <ProblemCard title="Reported by vswitchctl doctor" items={warningItems()} />
       <ProblemCard
         title="Not checked"
         items={status.value?.unchecked.map((check) => ({ ...check, severity: check.health })) ?? []}
