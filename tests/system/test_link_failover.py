@@ -184,7 +184,9 @@ def test_no_broadcast_loops_while_the_tree_changes(stack, tmp_path):
 def test_a_silent_link_is_reported_and_traced_truthfully(stack, tmp_path, has_event):
     apply(stack, fabric(leaf_spine("veth"), LEAVES), tmp_path)
     with dropping(devices("l1", "s1")):
-        until(lambda: has_event("port.down", "link l1--s1 has failed"), "the event is recorded")
+        until(lambda: has_event("link.down", "link l1--s1 has failed"), "the event is recorded")
+        for kind in ("link", "tunnel"):
+            assert [view["kind"] for view in stack.get(f"/health?kind={kind}")] == [kind]
         assert "s2" in stack.cli("trace", "at-l1", "at-l2")
         stack.cli("verify", NAME)
         with dropping(devices("l2", "s2")):
@@ -192,7 +194,7 @@ def test_a_silent_link_is_reported_and_traced_truthfully(stack, tmp_path, has_ev
             assert is_cut()
             assert "BFD packets get no reply" in stack.cli("trace", "at-l1", "at-l2", code=2)
             assert "BFD packets get no reply" in stack.cli("verify", NAME, code=1)
-    until(lambda: has_event("port.up", "link l1--s1 is up again"), "the recovery is recorded")
+    until(lambda: has_event("link.up", "link l1--s1 is up again"), "the recovery is recorded")
 
 
 @pytest.mark.parametrize("kind", ["patch", "veth"])

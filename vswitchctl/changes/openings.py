@@ -40,7 +40,7 @@ MAX_WAITING: Final = 200
 MAX_NAMED: Final = 3
 
 STEP: Final = "opened access"
-"""The event has the kind `operation.step`, because release 0.10.0 drops a reply with an unknown kind."""
+"""A client that selects the event by its former kind, `operation.step`, reads this step."""
 
 
 class _Write(NamedTuple):
@@ -133,7 +133,7 @@ class Openings(Worker):
             "complete": summary.is_complete,
         }
         message = _describe(write, openings)
-        return NewEvent(EventKind.OPERATION_STEP, message, operation.topology, OUTSIDE, fields)
+        return NewEvent(EventKind.ACCESS_OPENED, message, operation.topology, OUTSIDE, fields)
 
 
 def _may_have_outside(topology: Topology) -> bool:

@@ -94,7 +94,9 @@ class HealthMonitor:
                     LOG.debug("skipped a check: %s", error)
 
     def views(self, kinds: Collection[str] = (), *, after_change: bool = False) -> tuple[HealthView, ...]:
-        return tuple(fault.as_health() for fault in self.faults(kinds, after_change=after_change))
+        """Return the results of `faults` as the API gives them, where the tunnels include the links."""
+        wanted = (*kinds, "link") if "tunnel" in kinds else kinds
+        return tuple(fault.as_health(kinds) for fault in self.faults(wanted, after_change=after_change))
 
     def faults(self, kinds: Collection[str] = (), *, after_change: bool = False) -> tuple[Fault, ...]:
         """Return the health of this host's components, optionally only for the given `kinds`.

@@ -1,7 +1,4 @@
-"""Derive the events about links between bridges that fail, recover, or are held down.
-
-They have the kinds of ports, because release 0.10.0 rejects another host's event of an unknown kind.
-"""
+"""Derive the events about links between bridges that fail, recover, or are held down."""
 
 from __future__ import annotations
 
@@ -28,7 +25,7 @@ def failover_events(before: DesiredState, after: DesiredState) -> Iterator[NewEv
             name = "--".join(link)
             port = ports[0]
             yield NewEvent(
-                EventKind.PORT_DOWN if link in new_states else EventKind.PORT_UP,
+                EventKind.LINK_DOWN if link in new_states else EventKind.LINK_UP,
                 f"link {name} {new_states.get(link, 'is up again')}",
                 topology,
                 after.ovs.ports[port].owner.entity,

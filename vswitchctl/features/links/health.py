@@ -1,8 +1,4 @@
-"""Report the links whose BFD session is down, that are held down, or that are declared to lose everything.
-
-Release 0.10.0 rejects a report of an unknown kind. These faults therefore have the kind 'tunnel', and no
-name, so that they do not count among the tunnels.
-"""
+"""Report the links whose BFD session is down, that are held down, or that are declared to lose everything."""
 
 from __future__ import annotations
 
@@ -54,7 +50,7 @@ def _report_total_loss(desired: DesiredState, topology: str, link: str) -> Itera
     yield Fault(
         topology=topology,
         entity=owner.entity,
-        kind="tunnel",
+        kind="link",
         severity=Health.DEGRADED,
         reason=f"link {link} is declared to lose every packet, and traffic does not avoid it",
         remedy="Lower the 'loss' under the link's 'emulate'.",
@@ -94,8 +90,7 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
     return Fault(
         topology=topology,
         entity=entity,
-        kind="tunnel",
-        name="",
+        kind="link",
         severity=health,
         reason=f"{fault}. {effect}",
         remedy=remedy,
@@ -111,7 +106,8 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
 
 def _create(sources: HealthSources) -> FeatureHealth:
     observers = observe_links, observe_flapping
-    return FeatureHealth(checks=tuple(Check(partial(one, sources.loop), ("tunnel",)) for one in observers))
+    checks = (Check(partial(observe, sources.loop), ("link",), order=51) for observe in observers)
+    return FeatureHealth(checks=tuple(checks))
 
 
 HOOKS = HealthHooks(_create)

@@ -29,7 +29,7 @@ def observe_flapping(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fau
         yield Fault(
             topology=topology,
             entity=spec.owner.entity,
-            kind="tunnel",
+            kind="link",
             severity=Health.DEGRADED,
             reason=f"{part} is flapping, and has failed {flapping.flaps} times. {_describe_wait(flapping)}",
             remedy="Find the cause, such as a loose cable. To end the wait, run: "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
@@ -23,13 +24,17 @@ class EventKind(StrEnum):
     PORT_GONE = "port.gone"
     """A port was deleted from a bridge."""
     PORT_UP = "port.up"
-    """The link of a port came up, or a link between bridges is in use again."""
+    """The link of a port came up. A filter for this kind also gets `link.up`, under this name."""
     PORT_DOWN = "port.down"
-    """The link of a port went down, or a link between bridges has failed or is held down."""
+    """The link of a port went down. A filter for this kind also gets `link.down`, under this name."""
     LINK_MADE = "link.made"
     """A link of a topology was created."""
     LINK_GONE = "link.gone"
     """A link of a topology was deleted."""
+    LINK_UP = "link.up"
+    """A link between bridges is in use again."""
+    LINK_DOWN = "link.down"
+    """A link between bridges has failed or is held down."""
     BRIDGE_MADE = "bridge.made"
     """A bridge was created."""
     BRIDGE_GONE = "bridge.gone"
@@ -40,10 +45,12 @@ class EventKind(StrEnum):
     """A device or a flow that had been changed matches the topology again."""
     ACL_LOG = "acl.log"
     """A packet matched an ACL rule that has `log: true`."""
+    ACCESS_OPENED = "access.opened"
+    """A change of a topology has opened access from the outside, or may have done so."""
     OPERATION_BEGUN = "operation.begun"
     """An apply, rollback or destroy operation started."""
     OPERATION_STEP = "operation.step"
-    """An operation reached its next step. With the entity `outside`, it has opened access from there."""
+    """An operation reached its next step. A filter for it also gets `access.opened`, under this name."""
     OPERATION_ENDED = "operation.ended"
     """An operation finished successfully."""
     OPERATION_FAILED = "operation.failed"
@@ -127,6 +134,13 @@ class EventKind(StrEnum):
 
 SUBJECTS = frozenset(kind.subject for kind in EventKind)
 
+FORMER_KINDS = {
+    EventKind.LINK_UP: EventKind.PORT_UP,
+    EventKind.LINK_DOWN: EventKind.PORT_DOWN,
+    EventKind.ACCESS_OPENED: EventKind.OPERATION_STEP,
+}
+"""The kinds that these events had up to release 0.11.0, and by which released clients select them."""
+
 FieldValue = str | int | float | bool
 
 
@@ -193,6 +207,17 @@ class EventFilter:
     kinds: frozenset[str] = frozenset()
     topology: str = ""
     entity: str = ""
+
+    def select(self, events: Iterable[EventView]) -> Iterator[EventView]:
+        """Yield the matching events. One that matches only by its former kind gets that kind."""
+        for event in events:
+            if self.fits(event):
+                yield event
+            elif event.kind in FORMER_KINDS:
+                # `model_copy` would also copy the cached `line`.
+                renamed = EventView(**event.model_dump(exclude={"kind"}), kind=FORMER_KINDS[event.kind])
+                if self.fits(renamed):
+                    yield renamed
 
     def fits(self, event: EventView) -> bool:
         if event.kind is EventKind.EVENTS_LOST:

@@ -37,6 +37,25 @@ def test_events_are_numbered_and_read_after_a_number() -> None:
     assert numbers(journal.after(99).events) == [1, 2, 3], "a number that was not reached: from the beginning"
 
 
+@pytest.mark.parametrize(
+    ("asked", "received"),
+    [
+        ("", "link.down link.up access.opened"),
+        ("link port", "link.down link.up"),
+        ("port", "port.down port.up"),
+        ("port.down operation.step", "port.down operation.step"),
+        ("port.gone", ""),
+    ],
+)
+def test_a_filter_for_a_former_kind_still_gets_its_events(asked: str, received: str) -> None:
+    journal = Journal()
+    journal.record_all(NewEvent(EventKind(kind), "") for kind in ("link.down", "link.up", "access.opened"))
+    assert all(event.line for event in journal.after(0).events), "another subscriber has cached the JSON"
+    chosen = EventFilter(frozenset(asked.split()))
+    for events in (journal.after(0, chosen).events, journal.latest(9, chosen)):
+        assert [EventView.model_validate_json(event.line).kind for event in events] == received.split()
+
+
 def test_a_batch_has_a_limit_and_says_where_to_go_on() -> None:
     journal = Journal()
     journal.record(*[PLUGGED] * 5)

@@ -22,7 +22,7 @@ const SILENCE_TIMEOUT_MS = 45_000;
 const OVERLAP_SECONDS = 5;
 
 /** These kinds of events are frequent, and change no object. */
-const ROUTINE_KINDS = /^(acl\.|operation\.(begun|step)|bpdu\.|mac\.|nat\.)/;
+const ROUTINE_KINDS = /^(access\.|acl\.|operation\.(begun|step)|bpdu\.|mac\.|nat\.)/;
 
 /** The recent events, with the latest event first. */
 export const events = signal<HostEvent[] | undefined>(undefined);

@@ -58,6 +58,7 @@ const PAGES = {
     bond: "how-to/connect-a-lan",
     vlan: "how-to/connect-a-lan",
     tunnel: TROUBLESHOOTING,
+    link: TROUBLESHOOTING,
     gateway: TROUBLESHOOTING,
     "next-hop": "how-to/route-between-networks",
     exit: "how-to/reach-the-internet",

@@ -21,6 +21,7 @@ const CHECK_TITLES: Record<HealthCheck["kind"], string> = {
   bond: "Bonds",
   vlan: "VLANs",
   tunnel: "Tunnels",
+  link: "Links",
   gateway: "Gateways",
   "next-hop": "Next hops",
   exit: "Exits",
