@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Literal, NamedTuple, Self
+from typing import Any, Final, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
@@ -51,7 +50,7 @@ HOST_NAME_FILE: Final = "intent.db.host"
 """This name starts with the name of the database file, so that a purge deletes both files."""
 
 
-class SavedName(NamedTuple):
+class SavedName(BaseModel):
     """The name under which the daemon last ran. If `is_kept` is true, it replaces the system's host name."""
 
     name: str
@@ -61,8 +60,8 @@ class SavedName(NamedTuple):
 def read_saved_name(state_dir: Path) -> SavedName | None:
     """Return the name that the daemon has saved, or None if there is none that this user can read."""
     try:
-        return SavedName(**json.loads((state_dir / HOST_NAME_FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
+        return SavedName.model_validate_json((state_dir / HOST_NAME_FILE).read_bytes())
+    except (OSError, ValueError):  # The daemon reports a damaged file when it starts.
         return None
 
 

@@ -6,12 +6,12 @@ a topology or belongs to a cluster. If the user sets another name, the topologie
 
 from __future__ import annotations
 
-import json
 import logging
 import socket
 
 from vswitchctl.drivers.processes.database_copy import DATABASE, Rows, read_rows, read_schema, transact
 from vswitchctl.drivers.processes.intent_server import IntentServer
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.intent.reports.former_names import (
     NAME_TABLES,
     choose_name,
@@ -20,11 +20,12 @@ from vswitchctl.intent.reports.former_names import (
     retire_operations,
 )
 from vswitchctl.intent.topologies.tables import HOST, MEMBER, TOPOLOGY
-from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.settings import HOST_NAME_FILE, SavedName, Settings, read_saved_name
+from vswitchctl.settings import HOST_NAME_FILE, SavedName, Settings
 
 LOG = logging.getLogger(__name__)
+
+_CONSEQUENCE = "this host may lose its name if the system's host name changes"
 
 
 def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
@@ -32,7 +33,8 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
 
     The database server must be running. Raises UserError and Unreachable.
     """
-    saved = read_saved_name(settings.state_dir)
+    file = _name_file(settings)
+    saved = file.read()
     name = settings.host
     # A kept name stays even if the system's host name changes.
     is_kept = not is_standalone or (saved is not None and saved.is_kept)
@@ -59,8 +61,12 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
             name,
             socket.gethostname(),
         )
-    if SavedName(name, is_kept) != saved:
-        _save(settings, SavedName(name, is_kept))
+    current = SavedName(name=name, is_kept=is_kept)
+    if current != saved:
+        try:
+            file.store(current)  # A delayed write could overwrite a later one of `NameKeeper`.
+        except OSError as error:
+            LOG.warning("cannot write %s, so %s: %s", file.path, _CONSEQUENCE, error.strerror)
     return settings if name == settings.host else settings.model_copy(update={"host": name})
 
 
@@ -92,29 +98,16 @@ class NameKeeper(Watcher):
     """Records whether a standalone host has a topology, and so must keep its name."""
 
     def __init__(self, settings: Settings) -> None:
-        self._settings = settings
-        self._saved = read_saved_name(settings.state_dir)
-        self._has_failed = False
+        self._host = settings.host
+        self._file = _name_file(settings)
+        self._saved = self._file.read()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        has_topology = bool(after.outcomes)
-        current = SavedName(self._settings.host, is_kept=has_topology)
+        current = SavedName(name=self._host, is_kept=bool(after.outcomes))
         if not after.stale and current != self._saved:
-            self._has_failed = not _save(self._settings, current, is_quiet=self._has_failed)
-            if not self._has_failed:
-                self._saved = current
+            self._saved = current
+            self._file.save(current)
 
 
-def _save(settings: Settings, name: SavedName, *, is_quiet: bool = False) -> bool:
-    path = settings.state_dir / HOST_NAME_FILE
-    try:
-        write_private(path, json.dumps(name._asdict()).encode())
-    except OSError as error:
-        if not is_quiet:
-            LOG.warning(
-                "cannot save the name of this host in %s: %s. Do not change the system's host name for now",
-                path,
-                error.strerror,
-            )
-        return False
-    return True
+def _name_file(settings: Settings) -> SavedModel[SavedName]:
+    return SavedModel(settings.state_dir / HOST_NAME_FILE, SavedName, _CONSEQUENCE)

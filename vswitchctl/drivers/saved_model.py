@@ -1,50 +1,105 @@
-"""Keep a small piece of state in a JSON file, so that it outlasts a restart of the daemon."""
+"""Keep a small piece of state in a JSON file, so that it outlasts the process that wrote it."""
 
 from __future__ import annotations
 
+import json
 import logging
-from functools import partial
+from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
-from typing import Generic, TypeVar
-
-from pydantic import BaseModel, ValidationError
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.pki.private_file import write_private
 
+if TYPE_CHECKING:
+    from pydantic import TypeAdapter
+
 LOG = logging.getLogger(__name__)
 
-Model = TypeVar("Model", bound=BaseModel)
+Model = TypeVar("Model")
 
 
 class SavedModel(Generic[Model]):
-    """A file on which no operation depends. `consequence` says what is lost without it."""
+    """A private file that is replaced atomically, and that exists only while its content is not empty.
 
-    def __init__(self, path: Path, model: type[Model], consequence: str) -> None:
-        self._path = path
+    `model` is any type that pydantic can validate, and `consequence` says what is lost without the file.
+    A damaged file is logged and counts as missing, so never keep a private key in one.
+
+    `read` and `save` only log an error of the disk. If the caller must not continue after such an error, it
+    uses `load` and `store` instead.
+    """
+
+    def __init__(self, path: Path, model: Callable[..., Model], consequence: str) -> None:
+        self.path = path
         self._model = model
         self._consequence = consequence
-        self._write = RetriedWrite(path, consequence)
-        self._has_saved = False
-        self._saved: Model | None = None
+        self._retried_write = RetriedWrite(path, consequence)
+        self._saved: bytes | None = None
 
-    def read(self) -> Model | None:
-        """Return the content, or None if the file is missing or damaged."""
+    def load(self) -> Model | None:
+        """Return the content, or None if the file is missing or damaged. Raises OSError."""
         try:
-            return self._model.model_validate_json(self._path.read_bytes())
+            return self._decode(self.path.read_bytes())
         except FileNotFoundError:
             return None
-        except (OSError, ValidationError):
-            LOG.warning("cannot read %s, so %s", self._path, self._consequence)
+        except (ValueError, TypeError):
+            _warn_once(self.path, self._consequence, "the file is damaged")
             return None
 
+    def read(self) -> Model | None:
+        """Return the content, or None if the file is missing, damaged or unreadable."""
+        try:
+            return self.load()
+        except OSError as error:
+            _warn_once(self.path, self._consequence, str(error))
+            return None
+
+    def store(self, content: Model | None) -> None:
+        """Write the content now. Raises OSError."""
+        self._write(self._encode(content) if content else b"")
+
     def save(self, content: Model | None) -> None:
-        """Write the content if it has changed. None deletes the file."""
-        if self._has_saved and content == self._saved:
-            return
-        self._has_saved = True
-        self._saved = content
-        if content is None:
-            self._write(partial(self._path.unlink, missing_ok=True))
+        """Write the content if it differs from the last call's, and catch up after a full disk."""
+        data = self._encode(content) if content else b""
+        if data != self._saved:
+            self._saved = data
+            self._retried_write(partial(self._write, data))
+
+    def _write(self, data: bytes) -> None:
+        if data:
+            write_private(self.path, data)
         else:
-            self._write(partial(write_private, self._path, content.model_dump_json().encode()))
+            self.path.unlink(missing_ok=True)
+
+    def _decode(self, data: bytes) -> Model:
+        return _adapter(self._model).validate_json(data)  # type: ignore[no-any-return]
+
+    def _encode(self, content: Model) -> bytes:
+        return _adapter(self._model).dump_json(content)
+
+
+class PlainSavedModel(SavedModel[Model]):
+    """A file that the keeper of dnsmasq uses, which stays small by not importing pydantic.
+
+    `model` is a function that converts the parsed JSON, and raises ValueError or TypeError if it cannot.
+    """
+
+    def _decode(self, data: bytes) -> Model:
+        return self._model(json.loads(data))
+
+    def _encode(self, content: Model) -> bytes:
+        return json.dumps(content).encode()
+
+
+@cache
+def _adapter(model: Any) -> TypeAdapter[Any]:
+    from pydantic import TypeAdapter  # See `PlainSavedModel`.
+
+    return TypeAdapter(model)
+
+
+@cache
+def _warn_once(path: Path, consequence: str, reason: str) -> None:
+    """Log a warning only once, because some files are read again and again."""
+    LOG.warning("cannot read %s, so %s: %s", path, consequence, reason)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import hmac
+import re
 import secrets
 import threading
 from hashlib import sha256
@@ -51,9 +52,15 @@ class TextKeys:
 
     def _own_key(self) -> bytes:
         with _CREATION_LOCK:
-            if not _read(self._own_file):
+            if not self._own_file.exists():
                 write_private(self._own_file, secrets.token_hex().encode())
-            return _read(self._own_file)
+            key = _read(self._own_file)
+        if not re.fullmatch(rb"[0-9a-f]{64,}", key):
+            raise OSError(
+                f"the file {self._own_file} is damaged. Restore it, or delete it to get a new key, which "
+                "cannot decrypt the earlier texts"
+            )
+        return key
 
 
 def retain_cluster_key(members: Directory) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from vswitchctl.pki import pem
-from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.directory import TEXT_KEY_FILE, Directory
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.pki.text_keys import TextKeys, retain_cluster_key
 
@@ -26,3 +28,12 @@ def test_members_share_a_key_that_changes_with_the_member_ca(tmp_path: Path) -> 
     _, new_text = first.encrypt(b"new")
     assert list(map(first.decrypt, (standalone_text, old_text, new_text))) == [b"standalone", b"old", b"new"]
     assert removed.decrypt(new_text) is None
+
+
+@pytest.mark.parametrize("damaged", [b"", b"0123abcd", bytes(64)])
+def test_a_damaged_key_is_neither_used_nor_replaced(tmp_path: Path, damaged: bytes) -> None:
+    file = tmp_path / TEXT_KEY_FILE
+    file.write_bytes(damaged)
+    with pytest.raises(OSError, match="is damaged"):
+        TextKeys(tmp_path, tmp_path).encrypt(b"text")
+    assert file.read_bytes() == damaged

@@ -48,23 +48,18 @@ def test_a_traceback_is_one_text() -> None:
 
 
 OF_NOTHING = {
-    "cannot read the file %s, so the daemon assumes that no interface or network has passed to another "
-    "tenant while it was stopped: %s",
     "the background task '%s' failed with an internal error and will be retried",
     "libvirt network '%s' was not deleted, because these VMs still use the network: %s",
     "cannot delete libvirt network '%s': %s",
     "cannot reconcile now: %s",
     "the process that relays the connections to controllers has died",
     "loaded the nftables table %s, which forwards through %s",
-    "the audit record in %s is damaged, so its entries are lost",
     "cannot save the latest entries of the audit records: %s",
     "compiling the underlay failed, so the daemon tries again",
     "a defect in vswitchctl stopped the reconcile loop of switch %s",
     "the background task '%s' failed and will be retried: %s",
     "cannot read the intent database, so the ACL log uses the cached rules: %s",
-    "cannot read the file %s, so the earlier hit counts of some ACL rules are lost: %s",
     "cannot check the switches for faults: %s",
-    "cannot read the failed targets from %s: %s",
     "cannot restore the nftables table that keeps the TAP devices of VMs out of Linux bridges: %s",
     (
         "the nftables table 'bridge vswitchctl' was deleted, and the daemon restored it. While the "
@@ -75,16 +70,10 @@ OF_NOTHING = {
         "the daemon is stopping, but has not finished applying the current changes. The daemon will "
         "apply the remaining changes at its next start"
     ),
-    (
-        "cannot read the file %s, so the daemon cannot clean up what earlier topologies left on remote "
-        "switches: %s"
-    ),
     "the host uses the uplink %s directly, without Open vSwitch, until the intent database replies",
     "to protect the host's IP stack, vswitchctl added a filter to these devices: %s",
     "%s: %s. The loop has made no progress for %.0f seconds. The stack traces follow:\n%s",
     "set the MTU of device %s to %d",
-    "cannot read the original MTUs of TAP devices from %s: %s",
-    "cannot save the original MTUs of TAP devices in %s: %s",
     "cannot update %s: %s",
     "cannot update %s because of an internal error",
     "%s: the reconcile loop no longer hangs",
@@ -94,12 +83,11 @@ OF_NOTHING = {
     "restored the saved topologies: %s",
     "host %s did not list its VMs: %s",
     "created the WireGuard key %s",
-    "the file %s is damaged, and will be restored from the database",
     "this host runs as '%s', and has given up the name '%s'",
     "this host keeps the name '%s', although the system's host name is '%s'. To change the name, set 'host' "
     "in the settings",
     "after the change of this host's name: %s",
-    "cannot save the name of this host in %s: %s. Do not change the system's host name for now",
+    "cannot write %s, so %s: %s",
     "cannot read the NAT connections of host %s: %s",
     "cannot read the earlier events from %s: %s",
     "cannot save the events in %s, so a restart would lose the latest ones: %s",

@@ -6,13 +6,13 @@ the monotonic clock. A backup therefore does not become overdue while the host i
 
 from __future__ import annotations
 
-import json
 import time
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.state.host_facts import BackupFact
-from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import BACKUP_RECORD_FILE, Settings
 
 TIMER: Final = "vswitchctl-backup.timer"
@@ -27,7 +27,8 @@ GRACE: Final = 3600
 """A backup may be late by this many seconds, in which its service makes several attempts."""
 
 
-class _Record(NamedTuple):
+@dataclass(frozen=True)
+class _Record:
     """`deadline` is a time of the monotonic clock, which is valid only during the boot `boot`."""
 
     boot: str
@@ -39,16 +40,16 @@ class _Record(NamedTuple):
 def expect_backups(settings: Settings) -> None:
     """Set the deadline of the first backup after a boot. A later call changes nothing. Raises OSError."""
     if _read(settings) is None:
-        _write(settings, _first_record())
+        _file(settings).store(_first_record())
 
 
 def record_success(settings: Settings, summary: str) -> None:
-    _write(settings, _Record(BOOT_ID_FILE.read_text(), time.monotonic() + INTERVAL + GRACE, summary))
+    _file(settings).store(_Record(BOOT_ID_FILE.read_text(), time.monotonic() + INTERVAL + GRACE, summary))
 
 
 def record_failure(settings: Settings, error: str) -> None:
     record = _read(settings) or _first_record()
-    _write(settings, record._replace(error=error))
+    _file(settings).store(replace(record, error=error))
 
 
 def backup_fact(settings: Settings) -> BackupFact | None:
@@ -65,12 +66,9 @@ def _first_record() -> _Record:
 
 
 def _read(settings: Settings) -> _Record | None:
-    try:
-        record = _Record(**json.loads((settings.run_dir / BACKUP_RECORD_FILE).read_bytes()))
-    except (FileNotFoundError, ValueError, TypeError):
-        return None
-    return record if record.boot == BOOT_ID_FILE.read_text() else None
+    record = _file(settings).load()
+    return record if record and record.boot == BOOT_ID_FILE.read_text() else None
 
 
-def _write(settings: Settings, record: _Record) -> None:
-    write_private(settings.run_dir / BACKUP_RECORD_FILE, json.dumps(record._asdict()).encode())
+def _file(settings: Settings) -> SavedModel[_Record]:
+    return SavedModel(settings.run_dir / BACKUP_RECORD_FILE, _Record, "a failed backup may go unnoticed")

@@ -10,12 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from pydantic import IPvAnyAddress, TypeAdapter, ValidationError
+from pydantic import IPvAnyAddress, ValidationError
 
 from vswitchctl.cluster.daemons.ports import find_closed_ports, member_sockets
 from vswitchctl.cluster.database.records import ClusterRecord
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.pki.private_file import write_private
 
 PROBE_INTERVAL: Final = 1.0
 """The result of a probe is reused for this many seconds, so that requests cannot flood the members."""
@@ -26,15 +26,17 @@ Hints = Mapping[str, IPvAnyAddress]
 A hint needs no trust, because a host checks the identity of the member that replies at the address.
 """
 
-_HINTS: Final = TypeAdapter(dict[str, IPvAnyAddress])
-
 
 class KnownMembers:
     """Reads and writes the files in `directory`. The methods are thread-safe, and may raise OSError."""
 
     def __init__(self, directory: Path) -> None:
         self.record_file = directory / "cluster.json"
-        self._hints_file = directory / "addresses.json"
+        self._hints_file = SavedModel(
+            directory / "addresses.json",
+            dict[str, IPvAnyAddress],
+            "a moved member must announce itself again",
+        )
         self._hints_lock = threading.Lock()
         self._probe_lock = threading.Lock()
         self._probed_at = -math.inf
@@ -51,21 +53,16 @@ class KnownMembers:
             raise UserError(f"the file {self.record_file} is damaged", "delete the file") from error
 
     def hints(self) -> Hints:
-        with suppress(FileNotFoundError, ValidationError):  # A lost hint is announced again.
-            return _HINTS.validate_json(self._hints_file.read_bytes())
-        return {}
+        return self._hints_file.load() or {}
 
     def hints_stamp(self) -> int:
         """Return a number that changes whenever the hints are saved."""
         with suppress(OSError):
-            return self._hints_file.stat().st_mtime_ns
+            return self._hints_file.path.stat().st_mtime_ns
         return 0
 
     def save_hints(self, hints: Hints) -> None:
-        if hints:
-            write_private(self._hints_file, _HINTS.dump_json(dict(hints)))
-        else:
-            self._hints_file.unlink(missing_ok=True)
+        self._hints_file.store(dict(hints))
 
     def accept_announcement(self, sender: str, address: IPvAnyAddress) -> None:
         """Save the address that a member has announced for itself. Raises Conflict for other senders."""

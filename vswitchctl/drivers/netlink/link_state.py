@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import json
 import logging
 import socket
 from collections.abc import Collection, Mapping
@@ -15,7 +14,6 @@ from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.rtnl import RTM_GETLINK
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP, ifinfmsg
 
-from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.pyroute2_calls import (
     call_iproute,
@@ -23,6 +21,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
     encode_request,
     to_os_error,
 )
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import Owner
 
@@ -91,11 +90,10 @@ class UplinkDevices:
     """
 
     def __init__(self, file: Path) -> None:
-        self._file = file
-        self._write = RetriedWrite(file, "a restarted daemon may bring up an uplink that was set down")
-        self._brought_up: dict[str, int] = {}
-        with suppress(OSError, ValueError, TypeError):  # Ignore a missing or corrupt state file.
-            self._brought_up = dict(json.loads(file.read_text(encoding="utf-8")))
+        self._file = SavedModel(
+            file, dict[str, int], "a restarted daemon may bring up an uplink that was set down"
+        )
+        self._brought_up = self._file.read() or {}
 
     def take(self, names: Collection[str]) -> None:
         """Bring up newly added uplink devices, and save the current list of uplinks in a state file."""
@@ -110,4 +108,4 @@ class UplinkDevices:
             # A warning is enough, because the health checks will report that the device is down.
             LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
         self._brought_up = indexes
-        self._write(lambda: self._file.write_text(json.dumps(indexes), encoding="utf-8"))
+        self._file.save(indexes)

@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import logging
 import threading
 from collections import defaultdict
 from collections.abc import Iterable
-from functools import partial
 from pathlib import Path
 
-from vswitchctl.drivers.full_disk import RetriedWrite
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.flow import CountedFlow, cookie
-from vswitchctl.pki.private_file import write_private
-
-LOG = logging.getLogger(__name__)
 
 Counts = dict[int, tuple[int, int]]
 """A mapping from a flow cookie to a packet count and a byte count."""
@@ -27,13 +21,12 @@ class DeletedFlowCounts:
     """
 
     def __init__(self, file: Path | None = None) -> None:
-        self._file = file
-        self._write_with_retry = RetriedWrite(
-            file, "the hit counts of some ACL rules will be lost when the daemon restarts"
-        )
+        consequence = "a restarted daemon lacks the earlier hit counts of some ACL rules"
+        self._file = None if file is None else SavedModel(file, dict[str, Counts], consequence)
         self._lock = threading.Lock()
-        stored = {} if file is None else _read(file)
-        self._bridges: defaultdict[str, Counts] = defaultdict(dict, stored)
+        self._bridges = defaultdict[str, Counts](dict)
+        if self._file is not None:
+            self._bridges.update(self._file.read() or {})
 
     def of(self, bridge: str) -> Counts:
         """Return a copy of the counters of a bridge's deleted flows."""
@@ -63,29 +56,5 @@ class DeletedFlowCounts:
                 self._write()
 
     def _write(self) -> None:
-        if self._file is None:
-            return
-        self._write_with_retry(partial(write_private, self._file, json.dumps(self._bridges).encode()))
-
-
-def _read(file: Path) -> dict[str, Counts]:
-    """Load the counters of deleted flows from a file.
-
-    The result is empty if the file is missing or damaged.
-    """
-    try:
-        stored = json.loads(file.read_text(encoding="utf-8"))
-        return {
-            bridge: {
-                int(cookie_text): (int(packets), int(byte_count))
-                for cookie_text, (packets, byte_count) in counts.items()
-            }
-            for bridge, counts in stored.items()
-        }
-    except FileNotFoundError:
-        return {}
-    except (OSError, ValueError, TypeError, AttributeError) as error:
-        LOG.warning(
-            "cannot read the file %s, so the earlier hit counts of some ACL rules are lost: %s", file, error
-        )
-        return {}
+        if self._file is not None:
+            self._file.save(self._bridges)

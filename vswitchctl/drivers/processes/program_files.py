@@ -6,7 +6,6 @@ The files are therefore recorded next to the pidfile when a process is started.
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import subprocess
@@ -15,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.pki.private_file import write_private
+from vswitchctl.drivers.saved_model import PlainSavedModel
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.runtime.time_scale import scaled
 
@@ -32,18 +31,22 @@ class ProgramRecord:
     def file(self) -> Path:
         return self.pidfile.with_suffix(".program")
 
+    @property
+    def _stamps(self) -> PlainSavedModel[dict[str, str]]:
+        return PlainSavedModel(self.file, dict, "an update of the program may go unnoticed")
+
     def write(self, program: str) -> None:
         """Record the program and its libraries. Call this just before the start. Raises OSError."""
-        write_private(self.file, json.dumps(program_stamps(program)).encode())
+        self._stamps.store(program_stamps(program))
 
     def find_replaced_file(self, program: str) -> str:
         """Return a file that was replaced after the start of the process, or '' if there is none.
 
-        A release before 0.9.0 wrote no record. The files of `program` are then compared with the time of the
-        pidfile. A wrong clock can falsify that comparison, but only until the process is restarted.
+        Without a record, the files of `program` are compared with the time of the pidfile. A wrong clock can
+        falsify that comparison, but only until the process is restarted.
         """
-        with suppress(OSError, ValueError):
-            recorded: dict[str, str] = json.loads(self.file.read_bytes())
+        recorded = self._stamps.read()
+        if recorded is not None:
             return next((path for path, stamp in recorded.items() if file_stamp(path) != stamp), "")
         with suppress(OSError):
             started = self.pidfile.stat().st_mtime_ns

@@ -5,15 +5,14 @@ The supervisor process writes the file. The vswitchctl daemon and `vswitchctl do
 
 from __future__ import annotations
 
-import json
 import logging
 import threading
 import time
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from vswitchctl.drivers.saved_model import PlainSavedModel
 from vswitchctl.model.state.restarts import Restart
-from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)
 
@@ -29,6 +28,7 @@ class RestartLog:
 
     def __init__(self, run_dir: Path) -> None:
         self.file = run_dir / "restarts.json"
+        self._saved = PlainSavedModel(self.file, _parse_restarts, "the earlier restarts are not reported")
         self._lock = threading.Lock()
 
     def add(self, process: str, log: Path | str, failure: str = "") -> None:
@@ -41,7 +41,7 @@ class RestartLog:
             number = restarts[-1].number + 1 if restarts else 1
             restarts = (*restarts, Restart(number, time.time(), process, str(log), failure))
             try:
-                write_private(self.file, json.dumps(restarts).encode())
+                self._saved.store(restarts)
             except OSError as error:
                 LOG.warning("cannot write the restart log %s: %s", self.file, error)
 
@@ -50,7 +50,8 @@ class RestartLog:
 
         The result is empty if the file is unreadable or has the format of another version.
         """
-        try:
-            return tuple(Restart(*fields) for fields in json.loads(self.file.read_bytes()))
-        except (OSError, TypeError, ValueError):
-            return ()
+        return self._saved.read() or ()
+
+
+def _parse_restarts(rows: list[Any]) -> tuple[Restart, ...]:
+    return tuple(Restart(*fields) for fields in rows)

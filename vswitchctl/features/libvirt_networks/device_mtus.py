@@ -6,17 +6,15 @@ virNetDevTapAttachBridge in libvirt 9.0 and 11.3).
 
 from __future__ import annotations
 
-import json
 import logging
 import socket
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pydantic import TypeAdapter
-
 from vswitchctl.compiler.vm_nics import VmNic, running_nics, with_mtus
 from vswitchctl.drivers.netlink.link_state import set_mtus
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
 from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
 from vswitchctl.model.derived import derived
@@ -24,7 +22,6 @@ from vswitchctl.model.entity_id import EntityId
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
-from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.differences import only_keys
@@ -66,8 +63,8 @@ class DeviceMtus(HostSetting[str, Mtu]):
     check_interval = 30.0
 
     def __init__(self, run_dir: Path) -> None:
-        self._file = run_dir / ORIGINALS_FILE
-        self._originals = _load_originals(self._file)
+        self._file = _originals_file(run_dir)
+        self._originals = self._file.read() or {}
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[Mtu]]:
         own_networks = [
@@ -144,23 +141,15 @@ class DeviceMtus(HostSetting[str, Mtu]):
 
     def _replace_originals(self, originals: dict[str, _Original]) -> None:
         """Replace the original MTUs, and save them if they have changed."""
-        if originals == self._originals:
-            return
         self._originals = originals
-        try:
-            if originals:
-                write_private(self._file, json.dumps(originals).encode())
-            else:
-                self._file.unlink(missing_ok=True)
-        except OSError as error:
-            LOG.warning("cannot save the original MTUs of TAP devices in %s: %s", self._file, error)
+        self._file.save(originals)
 
 
 def restore_original_mtus(run_dir: Path) -> dict[str, str]:
     """Undo every raised MTU while the daemon is stopped, and return the kernel's reason for each refusal."""
-    file = run_dir / ORIGINALS_FILE
-    failures = set_mtus({name: old.size for name, old in _still_existing(_load_originals(file)).items()})
-    file.unlink(missing_ok=True)
+    file = _originals_file(run_dir)
+    failures = set_mtus({name: old.size for name, old in _still_existing(file.read() or {}).items()})
+    file.store(None)
     return failures
 
 
@@ -168,14 +157,8 @@ def _still_existing(originals: Mapping[str, _Original]) -> dict[str, _Original]:
     return {name: old for name, old in originals.items() if _ifindex(name) == old.ifindex}
 
 
-def _load_originals(file: Path) -> dict[str, _Original]:
-    try:
-        return TypeAdapter(dict[str, _Original]).validate_json(file.read_bytes())
-    except FileNotFoundError:
-        return {}
-    except (OSError, ValueError) as error:
-        LOG.warning("cannot read the original MTUs of TAP devices from %s: %s", file, error)
-        return {}
+def _originals_file(run_dir: Path) -> SavedModel[dict[str, _Original]]:
+    return SavedModel(run_dir / ORIGINALS_FILE, dict[str, _Original], "a TAP device may keep a raised MTU")
 
 
 def _ifindex(device: str) -> int:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import logging
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, get_args
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, NUMBERED, PORT_PROTOCOLS
 from vswitchctl.model.entity_id import Section
@@ -21,9 +21,6 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, MAX_ENTRIES, PORT, REPLY, Denial
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.pki.private_file import write_private
-
-LOG = logging.getLogger(__name__)
 
 _ICMP_NAMES: Final = {(f.ETH_TYPE_IPV4, f.PROTO_ICMP): "icmp", (f.ETH_TYPE_IPV6, f.PROTO_ICMPV6): "icmpv6"}
 
@@ -133,6 +130,10 @@ def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntry
     )
 
 
+def _record_file(path: Path) -> SavedModel[Record]:
+    return SavedModel(path, Record, "the entries of this audit record are lost")
+
+
 class RecordFiles:
     """The directory that has one file for each record. The methods raise ApplyError."""
 
@@ -144,10 +145,8 @@ class RecordFiles:
         records = {}
         with self._translate_errors():
             for path in self._directory.glob("*.json"):
-                try:
-                    record = Record.model_validate_json(path.read_bytes())
-                except ValidationError:
-                    LOG.warning("the audit record in %s is damaged, so its entries are lost", path)
+                record = _record_file(path).load()
+                if record is None:
                     path.replace(path.with_suffix(".damaged"))
                 else:
                     records[record_cookie(record.topology, record.interface)] = record
@@ -157,11 +156,7 @@ class RecordFiles:
         """Write the record with the cookie `mark`, or delete its file if `record` is None."""
         path = self._directory / f"{mark:016x}.json"
         with self._translate_errors():
-            if record is None:
-                path.unlink(missing_ok=True)
-            else:
-                self._directory.mkdir(mode=0o700, exist_ok=True)
-                write_private(path, record.model_dump_json().encode())
+            _record_file(path).store(record)
 
     def delete_all(self) -> None:
         with self._translate_errors():

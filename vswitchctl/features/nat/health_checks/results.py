@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import json
-import logging
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pydantic import TypeAdapter
-
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.views.health import Health
-from vswitchctl.pki.private_file import write_private
 from vswitchctl.reconcile.snapshot import Fact
-
-LOG = logging.getLogger(__name__)
 
 FILE_NAME: Final = "failed-targets.json"
 
@@ -55,19 +49,14 @@ TARGET_STATES: Final = Fact[Mapping[ProbeKey, TargetState]]("results of the heal
 
 def save_failures(state_dir: Path, failures: Mapping[ProbeKey, str]) -> None:
     """Save the failed probes with their reasons. Delete the file if there are none. Raises OSError."""
-    if failures:
-        write_private(state_dir / FILE_NAME, json.dumps(sorted(failures.items())).encode())
-    else:
-        (state_dir / FILE_NAME).unlink(missing_ok=True)
+    _failure_file(state_dir).store(sorted(failures.items()))
 
 
 def load_failures(state_dir: Path) -> dict[ProbeKey, str]:
     """Return the saved failures. Ignore a damaged file, because the probes will find the failures again."""
-    try:
-        content = (state_dir / FILE_NAME).read_bytes()
-        return dict(TypeAdapter(list[tuple[ProbeKey, str]]).validate_json(content))
-    except FileNotFoundError:
-        return {}
-    except (OSError, ValueError) as error:
-        LOG.warning("cannot read the failed targets from %s: %s", state_dir / FILE_NAME, error)
-        return {}
+    return dict(_failure_file(state_dir).read() or ())
+
+
+def _failure_file(state_dir: Path) -> SavedModel[list[tuple[ProbeKey, str]]]:
+    consequence = "a failed target gets connections until it is probed again"
+    return SavedModel(state_dir / FILE_NAME, list[tuple[ProbeKey, str]], consequence)

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-from pydantic import TypeAdapter, ValidationError
 
+from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import check_private, write_private
 
@@ -19,8 +19,6 @@ LOG = logging.getLogger(__name__)
 
 KEY_PATTERN: Final = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 """Matches 32 bytes in canonical Base64 (RFC 4648 section 3.5), so that each key has only one spelling."""
-
-_PEER_KEYS: Final = TypeAdapter(dict[str, str])
 
 
 class KeyPair(NamedTuple):
@@ -35,7 +33,9 @@ class KeyFiles:
 
     def __init__(self, state_dir: Path) -> None:
         self._private_file = state_dir / "wireguard.key"
-        self._peers_file = state_dir / "wireguard-peers.json"
+        self._peers_file = SavedModel(
+            state_dir / "wireguard-peers.json", dict[str, str], "the peers' keys must come from the database"
+        )
 
     def load_key_pair(self) -> KeyPair:
         """Return this host's keys, and create them if necessary. Raise UserError if the file is unusable."""
@@ -55,20 +55,13 @@ class KeyFiles:
 
     def load_peer_keys(self) -> dict[str, str]:
         """Return the public keys that this host last used, by host name."""
-        try:
-            return _PEER_KEYS.validate_json(self._peers_file.read_bytes())
-        except FileNotFoundError:
-            return {}
-        except ValidationError:
-            LOG.warning("the file %s is damaged, and will be restored from the database", self._peers_file)
-            self._peers_file.unlink()
-            return {}
+        return self._peers_file.load() or {}
 
     def save_peer_keys(self, keys: Mapping[str, str]) -> None:
         """Save the public keys of the peers, so that the tunnels work after a boot without the database."""
-        write_private(self._peers_file, _PEER_KEYS.dump_json(dict(keys)))
+        self._peers_file.store(dict(keys))
 
     def delete(self) -> None:
         """Delete all keys."""
-        for file in (self._private_file, self._peers_file):
+        for file in (self._private_file, self._peers_file.path):
             file.unlink(missing_ok=True)

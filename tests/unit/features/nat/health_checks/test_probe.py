@@ -100,4 +100,4 @@ def test_a_damaged_file_of_failures_is_ignored(tmp_path: Path, caplog: pytest.Lo
     assert load_failures(tmp_path) == failures
     (tmp_path / FILE_NAME).write_text('[[["shop"], 1]]')
     assert load_failures(tmp_path) == {}
-    assert "cannot read the failed targets" in caplog.text
+    assert "until it is probed again: the file is damaged" in caplog.text
