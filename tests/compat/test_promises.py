@@ -24,6 +24,12 @@ def test_the_list_has_promises_of_every_kind() -> None:
     assert kinds == {"body", "command", "file", "metric", "python", "route", "setting"}
 
 
+def test_no_promise_concerns_a_constructor_that_python_supplies() -> None:
+    enumeration, protocol = "vswitchctl.pipeline.punt:Opcode", "vswitchctl.pipeline.app:App"
+    claims = {one.claim for one in current_promises() if one.subject in (enumeration, protocol)}
+    assert claims == {"exists"}
+
+
 def test_the_lists_and_the_folders_name_the_same_releases() -> None:
     folders = {path.name for path in COMPAT.iterdir() if path.is_dir() and path.name[0] != "_"}
     assert folders == {*read_releases(), FORMATS.name}

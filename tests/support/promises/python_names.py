@@ -5,9 +5,10 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Iterator
+from enum import EnumType
 from importlib import import_module
 from types import FunctionType, GenericAlias, ModuleType
-from typing import Any
+from typing import Any, Protocol
 
 from tests.support.promises.promise_list import EXISTS, Promise, requires_only
 
@@ -86,7 +87,9 @@ def _name_promises(subject: str, parameters: list[inspect.Parameter] | None) -> 
 
 
 def _parameters(value: Any) -> list[inspect.Parameter] | None:
-    """Return None if the value is not callable, or if it is a class with a built-in constructor."""
+    """Return None if the value is not callable, or if Python supplies its constructor."""
+    if isinstance(value, EnumType) or Protocol in getattr(value, "__bases__", ()):
+        return None
     try:
         return [one for one in inspect.signature(value).parameters.values() if one.name != "self"]
     except (TypeError, ValueError):
