@@ -18,6 +18,7 @@ from pathlib import Path
 from vswitchctl import config_file
 from vswitchctl.daemon.readiness import READY_FD
 from vswitchctl.daemon.service import Service
+from vswitchctl.drivers.capabilities import require_network_capabilities
 from vswitchctl.drivers.dnsmasq.instance import stop_services
 from vswitchctl.drivers.host_ports import moved_devices
 from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
@@ -25,7 +26,7 @@ from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pi
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor_process import start_supervisor, stop_supervisor
-from vswitchctl.errors import Conflict, UserError
+from vswitchctl.errors import Conflict, UserError, VswitchctlError
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import BACKUPS_DIRECTORY, PREFIX, Settings, answers
 
@@ -73,6 +74,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
                 start_remedy(SYSTEM_OVSDB_REMOTE),
             )
         return
+    require_network_capabilities("start the daemon")
     settings.make_directories()
     embedded = Embedded(settings)
     initial_pids = embedded.status()
@@ -135,6 +137,7 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     if pid is None:
         up(settings, report, tell)
         return
+    require_network_capabilities("restart the daemon")
     settings = settings.completed(_read_environment(pid))
     report("daemon")
     end_process(pid)
@@ -264,7 +267,8 @@ def _last_line(log: Path) -> str:
 def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore) -> None:
     """Stop the daemon and all other processes that `vswitchctl up` started.
 
-    If `purge` is true, also delete all networks, databases and logs.
+    If `purge` is true, also delete all networks, databases and logs. If the networks cannot be deleted, the
+    processes still stop, but the databases stay for another attempt.
     """
     embedded = Embedded(settings)
     if purge:
@@ -273,31 +277,43 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
         _check_host_stays_connected()
     initial_pids = embedded.status()
     had_daemon = stop_daemon(settings, report, tell)
+    failure = None
     if purge:
-        report("networks")
-        # These imports are local because they take a second and only a purge needs them.
-        from vswitchctl.daemon.cleanup import delete_networks
-        from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
-        from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
-        from vswitchctl.reconcile.purge import delete_feature_files
-
-        for reason in delete_networks(settings):
-            report(f"left as it is: {reason}")
-            tell(f"Left unchanged: {reason}")
-        if not system_ovs_running(settings):
-            # Refuse to stop Open vSwitch if the host's own traffic still passes through it.
-            _check_host_stays_connected()
-        (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
-        shutil.rmtree(settings.run_dir / HOLDERS_DIRECTORY, ignore_errors=True)
-        delete_feature_files(settings.state_dir)
+        try:
+            _purge_networks(settings, report, tell)
+        except Conflict:
+            raise  # A daemon that `up` did not start still needs the servers.
+        except (VswitchctlError, OSError) as error:
+            failure = error
     report("databases and switch")
     if not system_ovs_running(settings):
+        _check_host_stays_connected()  # A purge may have left an uplink.
         stop_services()
         _seal_kernel_ports()
-    embedded.down(purge=purge)
+    embedded.down(purge=purge and failure is None)
     _report_stopped(settings, initial_pids, had_daemon, tell)
+    if failure is not None:
+        raise failure
     if purge:
         _report_purged(settings, tell)
+
+
+def _purge_networks(settings: Settings, report: Report, tell: Report) -> None:
+    """Delete the networks, and the files that describe their state."""
+    report("networks")
+    require_network_capabilities("delete the networks and the stored state")
+    # These imports are local because they take a second and only a purge needs them.
+    from vswitchctl.daemon.cleanup import delete_networks
+    from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
+    from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
+    from vswitchctl.reconcile.purge import delete_feature_files
+
+    for reason in delete_networks(settings):
+        report(f"left as it is: {reason}")
+        tell(f"Left unchanged: {reason}")
+    (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
+    shutil.rmtree(settings.run_dir / HOLDERS_DIRECTORY, ignore_errors=True)
+    delete_feature_files(settings.state_dir)
 
 
 def _report_purged(settings: Settings, tell: Report) -> None:

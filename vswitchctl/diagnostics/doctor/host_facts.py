@@ -19,6 +19,7 @@ from typing import Literal
 
 import vswitchctl
 from vswitchctl.cluster.daemons.ports import is_absent
+from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts
@@ -64,7 +65,7 @@ def kernel_facts(*, with_modules: bool = True) -> KernelFacts:
     return KernelFacts(
         loaded=loaded,
         found=frozenset(found),
-        capabilities=_read_capabilities(),
+        capabilities=read_capabilities(),
         synchronised=_is_clock_synchronised(),
         now=time.time(),
         built=Path(vswitchctl.__file__).stat().st_mtime,
@@ -93,12 +94,6 @@ def _list_built_in_modules() -> Iterator[str]:
     with contextlib.suppress(OSError):
         text = gzip.decompress(Path("/proc/config.gz").read_bytes()).decode()
         yield from (name for name, option in MODULES.items() if f"\n{option}=y\n" in text)
-
-
-def _read_capabilities() -> int:
-    """Return the bit mask of this process's capabilities, from a line such as 'CapEff: 000001ffffffffff'."""
-    match = re.search(r"^CapEff:\s*([0-9a-f]+)$", Path("/proc/self/status").read_text(), re.MULTILINE)
-    return int(match[1], 16) if match else 0
 
 
 def _is_clock_synchronised() -> bool | None:

@@ -7,13 +7,14 @@ from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import check_connection_table
+from vswitchctl.drivers.capabilities import NETWORK_CAPABILITIES
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import Health
 
-CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
+CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, **NETWORK_CAPABILITIES}
 """The daemon's systemd unit grants these capabilities. The bit numbers are from linux/capability.h."""
 
 RP_FILTER = "net.ipv4.conf.all.rp_filter"
