@@ -19,13 +19,14 @@ if TYPE_CHECKING:
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
     "tests.support.tiers",
+    "tests.support.machine",
     "tests.support.datapaths",
     "tests.support.units",
     "tests.support.daemon.sharing",
     "tests.support.soak.options",
 ]
 
-# Who starts the tests in the background may have them ignore Ctrl-C, and all that they start: signal(7).
+# A background job of a shell ignores Ctrl-C, and so would every program that a test starts: signal(7).
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -41,7 +42,7 @@ settings.load_profile("vswitchctl")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """What a test may take, as all other time limits."""
+    """Scale the timeout of each test like all other time limits."""
     if TIME_SCALE != 1:
         for item in items:
             own = item.get_closest_marker("timeout")
@@ -60,7 +61,7 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--soak", action="store_true", help="what goes on for long, at its full length")
+    parser.addoption("--soak", action="store_true", help="Run the long repetitions at their full length.")
 
 
 @pytest.fixture

@@ -12,14 +12,16 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from scripts.runner.batches import Pool
 from scripts.runner.budget import earlier_failures, run_within_budget
 from scripts.runner.record import Record, default_directory
+from scripts.runner.smoke import packet_units, smoke_units
 from scripts.runner.trees import tree_id, working_tree
-from scripts.runner.units import QUICK_FOLDERS, ROOT, SCRIPTS, TIERS, Unit, command_for
+from scripts.runner.units import ROOT, SCRIPTS, TIERS, Unit, command_for
 
 PASSED: Final = 0
 FAILED: Final = 1
@@ -33,22 +35,24 @@ REASON_LINE: Final = re.compile(
 def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/test", usage="see scripts/test --help")
     parser.add_argument("--tier", choices=TIERS, default="default")
+    parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--without-smoke", action="store_true")
     parser.add_argument("--budget", type=float, default=math.inf)
     parser.add_argument("--resume", action="store_true")
     parser.add_argument("--only", action="append", default=[])
     parser.add_argument("--record", type=Path, default=default_directory())
-    parser.add_argument("--save-durations", action="store_true")
+    exclusive = parser.add_mutually_exclusive_group()
+    exclusive.add_argument("--soak", action="store_true")
+    exclusive.add_argument("--save-durations", action="store_true")
     parser.add_argument("--spent", type=float, default=0, help="the seconds that the installation has taken")
     return parser.parse_args(arguments)
 
 
-def list_units(pool: Pool, tier: str, meanwhile: Sequence[Unit]) -> list[Unit]:
+def list_units(pool: Pool, selection: Sequence[str], meanwhile: Sequence[Unit]) -> list[Unit]:
     """Return the scripts and the units that pytest finds. That takes one core, so others run meanwhile."""
     file = pool.log_directory / "units"
     log = file.with_suffix(".log")
-    command = ["python", "-m", "pytest", "--collect-only", "-qq", "--datapath=userspace"]
-    if tier == "quick":
-        command += [f"tests/{folder}" for folder in QUICK_FOLDERS]
+    command = ["python", "-m", "pytest", "--collect-only", "-qq", "--datapath=userspace", *selection]
     with log.open("w") as output:
         listing = subprocess.Popen([*command, f"--unit-list={file}"], cwd=ROOT, stdout=output, stderr=output)
     try:
@@ -60,9 +64,17 @@ def list_units(pool: Pool, tier: str, meanwhile: Sequence[Unit]) -> list[Unit]:
     return [*SCRIPTS, *(Unit(*fields) for fields in json.loads(file.read_text()))]
 
 
-def required_units(units: Sequence[Unit], options: argparse.Namespace) -> list[Unit]:
+def required_units(units: Sequence[Unit], options: argparse.Namespace, root: Path) -> list[Unit]:
     """Return the units without which the run is incomplete."""
     in_tier = [unit for unit in units if TIERS.index(unit.tier) <= TIERS.index(options.tier)]
+    if options.smoke:
+        for unit in packet_units(root).difference(in_tier):
+            sys.exit(
+                f"test: tests/smoke.toml names {unit.path}, so give a test there the marker {unit.tier}."
+            )
+        in_tier = sorted(set(in_tier) & smoke_units(root))
+    if options.without_smoke:
+        in_tier = sorted(set(in_tier) - smoke_units(root))
     for text in options.only:
         if not any(text in unit.name for unit in in_tier):
             sys.exit(f"test: no unit of the {options.tier} tier has '{text}' in its name.")
@@ -78,7 +90,7 @@ def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
     if not tree and (has_budget or options.resume):
         sys.exit("test: --budget and --resume need a Git checkout, to see which files have changed.")
     identifier = tree_id(tree)
-    required = required_units(units, options)
+    required = required_units(units, options, pool.root)
     if options.resume:
         earlier = {result.unit: result.passed for result in pool.record.results if result.tree == identifier}
         pool.outcomes = {unit: earlier[unit.name] for unit in required if unit.name in earlier}
@@ -157,14 +169,22 @@ def main() -> int:
     for old in sorted(logs.parent.glob("2*"))[:-20]:
         shutil.rmtree(old, ignore_errors=True)
     logs.mkdir(parents=True)
-    record = Record(options.record, ROOT / "tests/durations.txt")
-    pool = Pool(record, ROOT, logs, command_for, started, deadline)
+    pytest_options = ["--soak"] if options.soak else []
+    # With --soak, a unit of the same name has more tests, so its result and duration are kept apart.
+    directory = options.record / "soak" if options.soak else options.record
+    record = Record(directory, ROOT / "tests/durations.txt")
+    pool = Pool(record, ROOT, logs, partial(command_for, options=pytest_options), started, deadline)
     if options.save_durations:
-        save_durations(record, list_units(pool, "full", meanwhile=()))
+        save_durations(record, list_units(pool, ["--tier=full"], meanwhile=()))
         return PASSED
     linters = [unit for unit in SCRIPTS if unit.tier == "quick"]
+    if options.smoke or options.only or options.resume:
+        linters = []
+    selection = ["--tier=quick" if options.tier == "quick" else "--tier=full", *pytest_options]
+    if options.smoke:  # The other files may import tools that are not installed.
+        selection += sorted(unit.path for unit in smoke_units(ROOT))
     try:
-        units = list_units(pool, options.tier, meanwhile=() if options.only or options.resume else linters)
+        units = list_units(pool, selection, meanwhile=linters)
     except KeyboardInterrupt:
         return INCOMPLETE
     return run(pool, units, options)

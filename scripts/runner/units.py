@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import shlex
+import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -86,12 +88,12 @@ SCRIPTS: Final = (
 )
 
 
-def command_for(units: Sequence[Unit], directory: Path) -> list[str]:
+def command_for(units: Sequence[Unit], directory: Path, options: Sequence[str] = ()) -> list[str]:
     """Return the command for units of one group. Tests write their results to `report` in the directory."""
     first = units[0]
     if first.is_script:
         return shlex.split(first.path)
-    pytest = ["python", "-m", "pytest", "--durations=0", *sorted({unit.path for unit in units})]
+    pytest = ["python", "-m", "pytest", "--durations=0", *options, *sorted({unit.path for unit in units})]
     pytest += [f"--unit={unit.name}" for unit in units]
     if first.datapath != USERSPACE:
         machine = [
@@ -108,7 +110,7 @@ def command_for(units: Sequence[Unit], directory: Path) -> list[str]:
         return [*machine, "scripts/isolated", *pytest, "--datapath=kernel", "--unit-report=/out/report"]
     pytest += ["--datapath=userspace", f"--unit-report={directory / 'report'}"]
     # The tests of the installation are not isolated, because pip and npm download packages.
-    if os.geteuid() != 0 or first.path.startswith("tests/installation/"):
+    if not _can_isolate() or first.path.startswith("tests/installation/"):
         return pytest
     if first.path.startswith("tests/acceptance/"):
         option = "--site" if first.tier == "full" else ""
@@ -120,6 +122,13 @@ def command_for(units: Sequence[Unit], directory: Path) -> list[str]:
             *pytest,
         ]
     return ["scripts/isolated", *pytest]
+
+
+@functools.cache
+def _can_isolate() -> bool:
+    """Check whether namespaces are permitted. If not, pytest refuses the tests that change the network."""
+    trial = subprocess.run([ROOT / "scripts/isolated", "true"], capture_output=True, check=False)
+    return trial.returncode == 0
 
 
 def _kernel_options(unit: Unit) -> list[str]:

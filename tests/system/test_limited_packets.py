@@ -227,6 +227,18 @@ def test_a_port_over_its_limit_does_not_silence_the_others_of_a_flood(
     assert_limited(20, to_server, "to the limited one")
 
 
+@pytest.mark.default
+def test_a_limit_drops_packets_that_arrive_without_it(limited: tuple[Stack, Path]) -> None:
+    stack, file = limited
+    ping = enter("other", "ping", "-q", "-c", "50", "-l", "50", "-W", "5", SERVER[0])
+    run(*enter("other", "ping", "-c", "1", "-w", "30", SERVER[0]))
+    assert " 50 received" in run(*ping)
+    file.write_text(example().replace("{max_rate: {in: 10mbit, out: 20mbit}}", "{max_pps: {in: 10}}"))
+    stack.apply(file)
+    assert " 50 received" not in run(*ping)  # ping fails unless some replies arrive.
+
+
+@pytest.mark.default
 @pytest.mark.timeout(120)
 def test_dscp_is_on_the_wire(limited: tuple[Stack, Path]) -> None:
     with heard("other") as frames:

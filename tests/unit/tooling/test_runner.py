@@ -190,6 +190,20 @@ def has_ended(pid):
         return True
 
 
+def test_the_smoke_tests_and_the_rest_run_each_unit_of_the_tier_once(project):
+    project.write("tests/smoke.toml", 'left_out = ["unit/*slow*"]\npackets.acls = "system/test_acl.py"')
+    project.add("fast", tier="quick", folder="unit")
+    project.add("slow", tier="quick", folder="unit")
+    project.add("nat", tier="default")
+    with pytest.raises(SystemExit, match="names tests/system/test_acl"):
+        project.run("--smoke")
+    project.add("acl", tier="default")
+    assert project.run("--smoke") == PASSED
+    assert sorted(project.ran()) == ["acl", "fast"]
+    assert project.run("--without-smoke") == PASSED
+    assert sorted(project.ran()) == ["nat", "slow"]
+
+
 def test_a_budget_goes_to_the_default_tier_failures_changes_and_then_the_rest(project, capsys):
     project.add("rest")
     project.add("nat")

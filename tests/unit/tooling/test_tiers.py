@@ -17,7 +17,7 @@ SUITE = {
 }
 
 
-def collect(directory, files, *options):
+def run_pytest(directory, files, *options):
     for name, text in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(f"import pytest\n{text}")
@@ -27,13 +27,17 @@ def collect(directory, files, *options):
         "pytest",
         "-ptests.support.tiers",
         "-ptests.support.units",
-        "--collect-only",
+        "-ptests.support.machine",
         "-q",
     ]
     environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.run(
         [*command, *options], cwd=directory, env=environment, capture_output=True, text=True, check=False
     )
+
+
+def collect(directory, files, *options):
+    return run_pytest(directory, files, "--collect-only", *options)
 
 
 def selected(directory, files, *options):
@@ -51,6 +55,25 @@ def selected(directory, files, *options):
 )
 def test_a_tier_includes_the_tiers_before_it(tmp_path, tier, names):
     assert selected(tmp_path, SUITE, "--tier", tier) == names
+
+
+def test_plain_pytest_selects_the_quick_tier_and_a_path_selects_all_its_tests(tmp_path):
+    files = {f"tests/{name}": text for name, text in SUITE.items()}
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
+    assert selected(tmp_path, files) == ["unit"]
+    assert selected(tmp_path, files, "tests/unit") == ["browser", "unit"]
+
+
+def test_tests_that_change_the_network_are_refused_outside_the_isolation(tmp_path):
+    result = run_pytest(tmp_path, {"tests/system/test_a.py": "def test_it(): open('ran', 'w')\n"})
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "sudo scripts/test tests/system/test_a.py" in result.stderr
+    assert not (tmp_path / "ran").exists()
+
+
+def test_the_database_server_is_found_without_the_path_of_root(tmp_path):
+    text = "import shutil\ndef test_it(): assert shutil.which('ovsdb-server')\n"
+    assert run_pytest(tmp_path, {"tests/unit/test_a.py": text}).returncode == 0
 
 
 def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):

@@ -1,0 +1,53 @@
+# Shell functions that check the machine before a script changes it. They use only Debian's essential programs.
+. "$(dirname "${BASH_SOURCE[0]}")/messages.sh"
+
+os_release() ( # FIELD: Print a field of os-release(5), or nothing if it is absent.
+    . /etc/os-release
+    echo "${!1:-}"
+)
+
+is_ubuntu() { [[ "$(os_release ID) $(os_release ID_LIKE)" == *ubuntu* ]]; }
+
+require_supported_system() {
+    local name version oldest=0
+    local remedy="use Debian 12, Ubuntu 24.04 or a later release, or install with pip as in docs/how-to/install.md"
+    name=$(os_release PRETTY_NAME)
+    [[ -e /etc/debian_version ]] || fail "this script cannot install packages on $name; $remedy"
+    # A minimal system has no Python yet, so its release must say which one it would get.
+    case $(os_release ID) in
+        debian) oldest=12 ;;
+        ubuntu) oldest=24.04 ;;
+    esac
+    version=$(os_release VERSION_ID) # Debian testing has none.
+    if [[ $version ]] && dpkg --compare-versions "$version" lt "$oldest"; then
+        fail "the Python or the Open vSwitch of $name is too old; $remedy"
+    fi
+    if [[ -x /usr/bin/python3 ]]; then
+        version=$(/usr/bin/python3 --version)
+        dpkg --compare-versions "${version#Python }" ge 3.11 ||
+            fail "/usr/bin/python3 is $version, but vswitchctl needs Python 3.11 or later; $remedy"
+    fi
+}
+
+missing_privilege() { # Print why this process cannot build networks in namespaces, or nothing if it can.
+    local effective error
+    local -r net_admin=12 sys_admin=21 # These bit numbers are from linux/capability.h.
+    effective=0x$(sed -n 's/^CapEff:\s*//p' /proc/self/status)
+    if ! ((effective >> sys_admin & 1)); then
+        echo "it lacks the capability CAP_SYS_ADMIN"
+    elif ! ((effective >> net_admin & 1)); then
+        echo "it lacks the capability CAP_NET_ADMIN"
+    elif ! error=$(unshare --net --mount --pid --fork --mount-proc true 2>&1); then
+        echo "the system forbids that ($error)"
+    elif [[ ! -c /dev/net/tun ]]; then
+        echo "the device /dev/net/tun is missing"
+    fi
+}
+
+require_privileges() {
+    local reason alternative="To run only the tests that need no privileges, use: scripts/test --quick"
+    ((EUID == 0)) || fail "this script creates namespaces and network devices, so run it with sudo. $alternative"
+    reason=$(missing_privilege)
+    [[ ! $reason ]] || fail "this script cannot create namespaces and network devices, because $reason." \
+        "Run it in a VM or in a privileged container. $alternative"
+}

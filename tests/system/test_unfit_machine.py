@@ -1,0 +1,93 @@
+"""On a machine that cannot run vswitchctl, the commands and scripts say why before they change anything."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from tests.support.commands import run
+from tests.support.daemon.stack import Stack
+from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.default
+
+README_COMMANDS = ("scripts/quickstart", "scripts/test")
+
+
+def without(capability):
+    return ["setpriv", f"--bounding-set=-{capability.removeprefix('CAP_').lower()}", "--inh-caps=-all"]
+
+
+def with_file(replacement, path):
+    return ["unshare", "--mount", "sh", "-c", f'mount --bind {replacement} {path} && exec "$@"', "sh"]
+
+
+def error_of(*command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    assert done.returncode == 1, done.stdout + done.stderr
+    return done.stderr
+
+
+def write_program(path, line):
+    path.write_text(f"#!/bin/sh\n{line}\n")
+    path.chmod(0o755)
+
+
+@pytest.fixture
+def script_error(tmp_path):
+    """Return a function that runs a copy of a script where no package is installed, and apt always fails."""
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    for program in ("apt-get", "dpkg-query"):
+        write_program(tmp_path / program, "exit 1")
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    return lambda *command: error_of(*command, cwd=tmp_path, env=environment)
+
+
+@pytest.mark.parametrize("script", README_COMMANDS)
+@pytest.mark.parametrize("capability", ["CAP_SYS_ADMIN", "CAP_NET_ADMIN"])
+def test_a_script_names_the_missing_capability_and_the_tests_that_can_run(script_error, script, capability):
+    error = script_error(*without(capability), script)
+    assert capability in error
+    assert "scripts/test --quick" in error
+
+
+@pytest.mark.parametrize("script", README_COMMANDS)
+@pytest.mark.parametrize(
+    ("system", "version", "message"),
+    [
+        ("debian", "11", "is too old"),
+        ("ubuntu", "22.04", "is too old"),
+        ("ubuntu", "24.04", "apt-get update failed"),
+        ("ubuntu", "26.04", "apt-get update failed"),
+        ("debian", "", "apt-get update failed"),
+    ],
+)
+def test_only_a_recent_system_gets_as_far_as_apt(script_error, tmp_path, script, system, version, message):
+    (tmp_path / "release").write_text(f"ID={system}\nVERSION_ID={version}\n")
+    assert message in script_error(*with_file("release", "/etc/os-release"), script)
+
+
+@pytest.mark.parametrize("script", README_COMMANDS)
+def test_a_script_names_an_old_python(script_error, tmp_path, script):
+    write_program(tmp_path / "old", "echo Python 3.9.2")
+    assert "is Python 3.9.2" in script_error(*with_file("old", "/usr/bin/python3"), script)
+
+
+@pytest.mark.parametrize("capability", ["CAP_SYS_ADMIN", "CAP_NET_ADMIN"])
+def test_up_names_the_missing_capability_and_starts_nothing(short_tmp, capability):
+    assert capability in error_of(*without(capability), "vswitchctl", "up", env=Stack(short_tmp).env)
+    assert list(short_tmp.iterdir()) == []
+
+
+def test_a_purge_that_fails_stops_the_servers_and_keeps_the_database(fresh_stack):
+    confined = [*without("CAP_SYS_ADMIN"), "vswitchctl"]
+    servers = f"--pidfile={fresh_stack.run_dir}/"
+    assert "CAP_SYS_ADMIN" in error_of(*confined, "restart", env=fresh_stack.env)
+    assert fresh_stack.json("show", "topologies") == []
+    assert servers in run("ps", "-eww", "-o", "args")
+
+    assert "CAP_SYS_ADMIN" in error_of(*confined, "down", "--purge", env=fresh_stack.env)
+    assert servers not in run("ps", "-eww", "-o", "args")
+    assert (fresh_stack.state_dir / "intent.db").exists()
+    fresh_stack.cli("up")
