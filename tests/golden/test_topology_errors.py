@@ -58,6 +58,8 @@ def test_says_exactly_this(name: str) -> None:
     document, said = said_of(name)
     assert said == expected(name).read_text()
     assert (document.topology is None) == (name not in WITHOUT_ERRORS)
+    if document.topology:
+        assert all(warning.concern for warning in document.warnings), "a warning must state its facts"
 
 
 @pytest.mark.parametrize("name", sorted(set(bad_documents()) - WITHOUT_ERRORS))

@@ -77,6 +77,11 @@ class Document:
         return self.topology
 
 
+DUPLICATE = Concern("duplicate")
+NO_HOST_ADDRESS = Concern("no-host-address")
+INVALID_KEY = Concern("invalid-key")
+"""The error concerns the key of a mapping instead of its value, although both have the same path."""
+
 MAX_FINDINGS = 10_000
 """The maximum number of errors that are reported for one document. Warnings have the same limit."""
 

@@ -15,6 +15,7 @@ from vswitchctl.model.topology import Network, Router
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.document import INVALID_KEY
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.nat import (
     group_routers_by_outside_network,
@@ -149,9 +150,12 @@ def _check_outside_addresses(subject: Subject) -> Iterator[Issue]:
                 path: Path = ("routers", name, key)
                 if key == "floating":
                     path = (*path, str(IPv4Address(addresses.first)))
-                yield from occupied.issues(network, addresses, path)
-                yield from _check_address_range(subject, router, inner, addresses, key, path)
-                yield from _check_reuse(addresses, key, path, router_by_address, key_by_address)
+                for issue in (
+                    *occupied.issues(network, addresses, path),
+                    *_check_address_range(subject, router, inner, addresses, key, path),
+                    *_check_reuse(addresses, key, path, router_by_address, key_by_address),
+                ):
+                    yield issue._replace(concern=INVALID_KEY) if key == "floating" else issue
                 for number in range(addresses.first, addresses.last + 1):
                     key_by_address.setdefault(number, key)
             for number in key_by_address:

@@ -10,6 +10,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.dns_names import DnsName
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
 from vswitchctl.model.document.value_types import (
     EndText,
@@ -45,8 +46,8 @@ They are router discovery (RFC 1256), address mask (RFC 950) and node informatio
 
 
 PORT_MEANT = (
-    "not a port or a range of ports; write a port such as 80, or a range such as 8000-8100 with the lower "
-    "port first"
+    "not a port or a range of ports",
+    "write a port such as 80, or a range such as 8000-8100 with the lower port first",
 )
 
 
@@ -54,11 +55,11 @@ def _parse_port(value: Any) -> int | str:
     text = str(whole(value)).strip()
     match = re.fullmatch(r"(?P<first>\d{1,5})(?:-(?P<last>\d{1,5}))?", text)
     if match is None or isinstance(value, bool):
-        raise ValueError(PORT_MEANT)
+        raise InvalidValue(*PORT_MEANT)
     first = int(match["first"])
     last = int(match["last"] or match["first"])
     if not first <= last <= 65535:
-        raise ValueError(PORT_MEANT)
+        raise InvalidValue(*PORT_MEANT)
     return first if first == last else f"{first}-{last}"
 
 
@@ -70,7 +71,7 @@ def _parse_protocol(value: Any) -> int | str:
         protocol = NUMBERED.get(protocol, protocol)
     if protocol in PROTOCOLS or (type(protocol) is int and protocol in range(256)):
         return protocol
-    raise ValueError(f"not a protocol; write {_join_with_or(PROTOCOLS)}, or a number from 0 to 255")
+    raise InvalidValue("not a protocol", f"write {_join_with_or(PROTOCOLS)}, or a number from 0 to 255")
 
 
 def expand_peer(value: Any) -> Any:
@@ -80,9 +81,9 @@ def expand_peer(value: Any) -> Any:
     'any' becomes {}.
     """
     if isinstance(value, list | tuple):
-        raise ValueError(
-            "a rule can have only one peer; write a separate rule for each peer, or put the peers into "
-            "a group and write {group: NAME}"
+        raise InvalidValue(
+            "a rule can have only one peer",
+            "write a separate rule for each peer, or put the peers into a group and write {group: NAME}",
         )
     if not isinstance(value, str):
         return value
@@ -105,24 +106,25 @@ _NON_IPV6_CHARACTER = "[^0-9A-Fa-f:.]"
 def _refuse_plain_name(value: str) -> None:
     """Raise ValueError with the correct spelling if a peer looks like a name instead of an address."""
     if re.fullmatch(_DNS_NAME, value):
-        raise ValueError(
-            "a plain value for an ACL peer must be an IP address or subnet; to match a DNS name, write "
-            f'{{dns: "{value}"}}. To match a network or a group, write {{network: NAME}} or {{group: NAME}}'
+        raise InvalidValue(
+            "a plain value for an ACL peer must be an IP address or subnet",
+            "to match a DNS name, write "
+            f'{{dns: "{value}"}}. To match a network or a group, write {{network: NAME}} or {{group: NAME}}',
         )
     if re.fullmatch(_NETWORK_OR_GROUP, value):
-        raise ValueError(
-            "a plain value for an ACL peer must be an IP address or subnet; to match a network, write "
-            f"{{network: {value}}}. To match a group, write {{group: {value}}}"
+        raise InvalidValue(
+            "a plain value for an ACL peer must be an IP address or subnet",
+            f"to match a network, write {{network: {value}}}. To match a group, write {{group: {value}}}",
         )
     if re.fullmatch(_NODE_AND_INTERFACE, value) and re.search(_NON_IPV6_CHARACTER, value):
-        raise ValueError(
-            "a plain value for an ACL peer must be an IP address or subnet; to match an interface, "
-            f'write {{interface: "{value}"}}'
+        raise InvalidValue(
+            "a plain value for an ACL peer must be an IP address or subnet",
+            f'to match an interface, write {{interface: "{value}"}}',
         )
     if re.fullmatch(_NETWORK_AND_MEMBER, value):
-        raise ValueError(
-            "a plain value for an ACL peer must be an IP address or subnet; write "
-            f"{{interface: {value}}} for a VM, or {{portgroup: {value}}} for a port group"
+        raise InvalidValue(
+            "a plain value for an ACL peer must be an IP address or subnet",
+            f"write {{interface: {value}}} for a VM, or {{portgroup: {value}}} for a port group",
         )
 
 
@@ -194,11 +196,12 @@ class Peer(BaseModel):
     @model_validator(mode="after")
     def _require_single_key(self) -> Peer:
         if self.dns == ():
-            raise ValueError("the list 'dns' is empty; add a name, or delete the rule")
+            raise InvalidValue("the list 'dns' is empty", "add a name, or delete the rule")
         if len(self.named) > 1:
-            raise ValueError(
+            raise InvalidValue(
                 "a peer can have only one of the keys cidr, network, group, interface, portgroup, dns and "
-                "outside; write a separate rule for each peer"
+                "outside",
+                "write a separate rule for each peer",
             )
         return self
 
@@ -322,28 +325,28 @@ class RuleBase(BaseModel):
     @model_validator(mode="after")
     def _check_keys_agree(self) -> RuleBase:
         if self.ports and self.protocol not in PORT_PROTOCOLS:
-            raise ValueError(
-                "the rule has 'ports', but no protocol that uses ports; set 'protocol' to "
-                f"{_join_with_or(PORT_PROTOCOLS)}"
+            raise InvalidValue(
+                "the rule has 'ports', but no protocol that uses ports",
+                f"set 'protocol' to {_join_with_or(PORT_PROTOCOLS)}",
             )
         if self.icmp_type is not None and self.protocol not in ICMP_PROTOCOLS:
-            raise ValueError(
-                "the rule has 'icmp_type', but the protocol is not ICMP; set 'protocol' to "
-                f"{_join_with_or(ICMP_PROTOCOLS)}"
+            raise InvalidValue(
+                "the rule has 'icmp_type', but the protocol is not ICMP",
+                f"set 'protocol' to {_join_with_or(ICMP_PROTOCOLS)}",
             )
         forbidden_key = "to" if self.direction == "in" else "from"
         if getattr(self, forbidden_key).named:
             peer_key = "from" if self.direction == "in" else "to"
-            raise ValueError(
-                f"the key '{forbidden_key}' is not allowed in a rule with direction '{self.direction}'; name "
-                f"the peer with the key '{peer_key}'"
+            raise InvalidValue(
+                f"the key '{forbidden_key}' is not allowed in a rule with direction '{self.direction}'",
+                f"name the peer with the key '{peer_key}'",
             )
         allows_outbound_connections = self.direction == "out" and self.action == "allow" and self.stateful
         if self.peer.dns and not allows_outbound_connections:
-            raise ValueError(
+            raise InvalidValue(
                 "the peer 'dns' works only in a stateful rule with 'direction: out' and 'action: allow', "
-                "because the switch knows only the addresses that were looked up; allow the names that the "
-                "interface needs, or name the peer by its address"
+                "because the switch knows only the addresses that were looked up",
+                "allow the names that the interface needs, or name the peer by its address",
             )
         return self
 

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Any, Final
 
+from vswitchctl.model.document.invalid_value import InvalidValue, NotARange
+
 AnyAddress = IPv4Address | IPv6Address
 
 _EXAMPLE: Final = "10.1.0.100-10.1.0.199"
@@ -23,14 +25,14 @@ def address_range(value: Any) -> str:
     if isinstance(value, Mapping):
         value = _join_bounds(value)
     if not isinstance(value, str):
-        raise ValueError(f"a range of addresses must be a string; write a range such as {_EXAMPLE}")
+        raise NotARange("a range of addresses must be a string", f"write a range such as {_EXAMPLE}")
     try:
         first, last = _parse_bounds(value.strip())
     except ValueError as error:
-        raise ValueError(f"not a range of addresses: {error}; write a range such as {_EXAMPLE}") from error
+        raise NotARange(f"not a range of addresses: {error}", f"write a range such as {_EXAMPLE}") from error
     if first.version != last.version or int(last) < int(first):
-        raise ValueError(
-            f"a range must go from the lower address to the higher address; write {last}-{first}"
+        raise InvalidValue(
+            "a range must go from the lower address to the higher address", f"write {last}-{first}"
         )
     return str(first) if first == last else f"{first}-{last}"
 
@@ -81,8 +83,8 @@ def bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
 def one_range(ranges: tuple[str, ...]) -> tuple[str, ...]:
     """Reject a list such as [10.1.0.10, 10.1.0.99], which the user probably meant as a range."""
     if len(ranges) == 2 and not any("-" in text for text in ranges):
-        raise ValueError(
-            "a list of two addresses does not include the addresses between them; for a range, write "
-            f"{ranges[0]}-{ranges[1]}"
+        raise InvalidValue(
+            "a list of two addresses does not include the addresses between them",
+            f"for a range, write {ranges[0]}-{ranges[1]}",
         )
     return ranges

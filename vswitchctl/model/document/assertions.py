@@ -10,6 +10,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.acl import PORT_PROTOCOLS, PROTOCOLS, Cidr, Port, Protocol, expand_peer
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ONE_OR_MANY
 
 AssertionKind = Literal["never", "always"]
@@ -82,9 +83,9 @@ class Selector(BaseModel):
 
 def _expand_selector(value: Any) -> Any:
     if isinstance(value, list | tuple):
-        raise ValueError(
-            "an assertion cannot have a list here; write a separate assertion for each item, or put the "
-            "items into a group and write {group: NAME}"
+        raise InvalidValue(
+            "an assertion cannot have a list here",
+            "write a separate assertion for each item, or put the items into a group and write {group: NAME}",
         )
     if not isinstance(value, str):
         return expand_peer(value)
@@ -92,9 +93,10 @@ def _expand_selector(value: Any) -> Any:
     if word == "outside":
         return {"outside": True}
     if word != "any" and re.fullmatch("[a-z][a-z0-9_.-]*", word):
-        raise ValueError(
-            "a plain value must be 'outside', 'any' or a subnet; to select an object by its name, write "
-            f"{{network: {value}}}, {{group: {value}}} or {{tenant: {value}}}"
+        raise InvalidValue(
+            "a plain value must be 'outside', 'any' or a subnet",
+            "to select an object by its name, write "
+            f"{{network: {value}}}, {{group: {value}}} or {{tenant: {value}}}",
         )
     return expand_peer(value)
 
@@ -122,7 +124,9 @@ class Service(BaseModel):
     @model_validator(mode="after")
     def _check_ports_have_protocol(self) -> Self:
         if self.ports and self.protocol not in PORT_PROTOCOLS:
-            raise ValueError("'ports' needs a protocol that uses ports; set 'protocol' to tcp, udp or sctp")
+            raise InvalidValue(
+                "'ports' needs a protocol that uses ports", "set 'protocol' to tcp, udp or sctp"
+            )
         return self
 
     @property

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 
 from pydantic import AfterValidator, Field, ValidationInfo
 
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import (
     NOTHING_AS_EMPTY,
     ONE_OR_MANY,
@@ -33,20 +34,22 @@ def split_entry(entry: str) -> tuple[str, str]:
 def _check_entry(entry: str) -> str:
     name, mac = split_entry(entry)
     if mac != mac.lower():
-        raise ValueError(f'a MAC address must be in lower case here; write "{name}:{mac.lower()}"')
+        raise InvalidValue("a MAC address must be in lower case here", f'write "{name}:{mac.lower()}"')
     return entry
 
 
 def _parse_address(value: str, info: ValidationInfo) -> str:
     """Accept an address with or without its prefix length, because commands print both forms."""
     if is_auto(value):
-        raise ValueError("not an IP address; leave it out, because the other addresses are automatic")
+        raise InvalidValue("not an IP address", "leave it out, because the other addresses are automatic")
     return interface_address(value, info) if "/" in value else address(value, info)
 
 
 def _require_address(addresses: tuple[str, ...]) -> tuple[str, ...]:
     if not addresses:
-        raise ValueError("the VM has no address here; write one, or remove the VM for an automatic address")
+        raise InvalidValue(
+            "the VM has no address here", "write one, or remove the VM for an automatic address"
+        )
     return addresses
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from vswitchctl.model.document.invalid_value import InvalidValue
+
 DPID_MAX: Final = 2**53 - 1
 """A datapath ID has 64 bits, but JavaScript would round a larger number than this in JSON."""
 
@@ -21,11 +23,13 @@ def parse_dpid(value: Any) -> Any:
     text = value.strip()
     if not is_hexadecimal(text):
         if re.fullmatch("[0-9]*[a-fA-F][0-9a-fA-F]*", text):
-            raise ValueError(f"a hexadecimal datapath ID needs 16 digits or the prefix 0x; write 0x{text}")
+            raise InvalidValue(
+                "a hexadecimal datapath ID needs 16 digits or the prefix 0x", f"write 0x{text}"
+            )
         return value
     number = int(text, 16)
     if not 1 <= number <= DPID_MAX:
-        raise ValueError(f"the datapath ID is out of range; use an ID from {1:016x} to {DPID_MAX:016x}")
+        raise InvalidValue("the datapath ID is out of range", f"use an ID from {1:016x} to {DPID_MAX:016x}")
     return number
 
 

@@ -24,6 +24,7 @@ from vswitchctl.model.document.dns_records import (
     RecordTargets,
     refuse_repeated_names,
 )
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.lease_time import LeaseTime
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
 
@@ -43,7 +44,7 @@ _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
 
 def _require_ipv4(value: str) -> str:
     if ":" in value:
-        raise ValueError("this DHCP key accepts only IPv4; write an IPv4 address, e.g. 10.1.0.9")
+        raise InvalidValue("this DHCP key accepts only IPv4", "write an IPv4 address, e.g. 10.1.0.9")
     return value
 
 
@@ -63,8 +64,8 @@ def _parse_domain(value: Any) -> Any:
         return value
     domain = value.strip().lower().removesuffix(".")
     if not re.fullmatch(_DOMAIN, domain):
-        raise ValueError(
-            "not a DNS domain; write labels of up to 63 letters, digits and hyphens with dots between them"
+        raise InvalidValue(
+            "not a DNS domain", "write labels of up to 63 letters, digits and hyphens with dots between them"
         )
     return domain
 

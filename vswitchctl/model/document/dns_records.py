@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, Field, StringConstraints, ValidationInfo, ValidatorFunctionWrapHandler
 
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import NOTHING_AS_EMPTY, ONE_OR_MANY, address
 from vswitchctl.model.state.dns_rules import is_host_name
 
@@ -30,18 +31,20 @@ def _parse_name(value: str) -> str:
     if text == "*":
         return text
     if not text.isascii():
-        raise ValueError("a DNS name must be ASCII; write an international name in its form with 'xn--'")
+        raise InvalidValue("a DNS name must be ASCII", "write an international name in its form with 'xn--'")
     name = text.removeprefix("*.")
     if is_address(name):
-        raise ValueError("this is an IP address; write the name first, as in 'api: 10.1.0.11'")
+        raise InvalidValue("this is an IP address", "write the name first, as in 'api: 10.1.0.11'")
     if "*" in name or name.startswith("."):
-        raise ValueError('a wildcard must be the whole first label; write it as "*.apps"')
+        raise InvalidValue("a wildcard must be the whole first label", 'write it as "*.apps"')
     if not is_host_name(name.removesuffix(".")):
-        raise ValueError(
-            "not a DNS name; write labels of up to 63 letters, digits and hyphens with dots between them"
+        raise InvalidValue(
+            "not a DNS name", "write labels of up to 63 letters, digits and hyphens with dots between them"
         )
     if name.endswith(".") and name.count(".") == 1:
-        raise ValueError("a record cannot be a top-level domain; remove the dot for a name in the network")
+        raise InvalidValue(
+            "a record cannot be a top-level domain", "remove the dot for a name in the network"
+        )
     return text.removesuffix(".")
 
 
@@ -49,13 +52,15 @@ def _parse_target(value: str, info: ValidationInfo) -> str:
     text = value.strip()
     before_slash, slash, _ = text.partition("/")
     if slash and is_address(before_slash):
-        raise ValueError(f"an address in a record has no prefix length; write {before_slash}")
+        raise InvalidValue("an address in a record has no prefix length", f"write {before_slash}")
     return address(text, info) if is_address(text) else text
 
 
 def _require_target(targets: tuple[str, ...]) -> tuple[str, ...]:
     if not targets:
-        raise ValueError("the record leads nowhere; write an address or an endpoint, or remove the record")
+        raise InvalidValue(
+            "the record leads nowhere", "write an address or an endpoint, or remove the record"
+        )
     return targets
 
 
@@ -65,7 +70,7 @@ def refuse_repeated_names(written: Any, parse: ValidatorFunctionWrapHandler) -> 
     if len(records) < len(written):
         names = [_parse_name(name) for name in written]
         repeated = next(name for name in names if names.count(name) > 1)
-        raise ValueError(f"the name {repeated} has several records; list all its targets in one of them")
+        raise InvalidValue(f"the name {repeated} has several records", "list all its targets in one of them")
     return records
 
 

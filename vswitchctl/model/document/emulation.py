@@ -10,6 +10,7 @@ from pydantic import AfterValidator, BeforeValidator, model_validator
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.qos import Rate, rate_bits
 from vswitchctl.model.document.value_types import Entity
 
@@ -30,7 +31,7 @@ _TIME_SCHEMA: Final = {"type": "string", "pattern": _TIME}
 def _split_time(value: Any) -> tuple[str, str]:
     match = re.match(_TIME, str(value))
     if match is None:
-        raise ValueError("a time must be a number with the unit us, ms or s; write a value such as 5ms")
+        raise InvalidValue("a time must be a number with the unit us, ms or s", "write a value such as 5ms")
     return match[1], match[2]
 
 
@@ -46,7 +47,7 @@ def _time_up_to(limit: str) -> BeforeValidator:
     def parse(value: Any) -> str:
         time = "".join(_split_time(value))
         if _seconds(time) > _seconds(limit):
-            raise ValueError(f"this time can be at most {limit}; write a smaller value")
+            raise InvalidValue(f"this time can be at most {limit}", "write a smaller value")
         return time
 
     return BeforeValidator(parse)
@@ -55,13 +56,13 @@ def _time_up_to(limit: str) -> BeforeValidator:
 def _parse_loss(value: Any) -> str:
     match = re.match(_PERCENTAGE, str(value))
     if match is None or Decimal(match[1]) > 100:
-        raise ValueError("a loss must be a percentage from 0% to 100%; write a value such as 1% or 0.5%")
+        raise InvalidValue("a loss must be a percentage from 0% to 100%", "write a value such as 1% or 0.5%")
     return f"{match[1]}%"
 
 
 def _check_rate(rate: str) -> str:
     if rate_bits(rate) > rate_bits(MAX_RATE):
-        raise ValueError(f"a link can emulate at most {MAX_RATE}; write a smaller rate, or remove it")
+        raise InvalidValue(f"a link can emulate at most {MAX_RATE}", "write a smaller rate, or remove it")
     return rate
 
 
@@ -102,9 +103,9 @@ class Emulation(Entity):
     @model_validator(mode="after")
     def _check_jitter(self) -> Self:
         if self.jitter_seconds > self.delay_seconds:
-            raise ValueError(
-                "the jitter cannot exceed the delay, because no packet arrives before it is sent; set "
-                f"'delay' to at least {self.jitter}"
+            raise InvalidValue(
+                "the jitter cannot exceed the delay, because no packet arrives before it is sent",
+                f"set 'delay' to at least {self.jitter}",
             )
         return self
 
@@ -131,7 +132,11 @@ class Emulation(Entity):
         return self.queue or (DEFAULT_QUEUE_WITHOUT_RATE if self.rate is None else DEFAULT_QUEUE)
 
     @property
-    def summary(self) -> str:
-        """List the declared values, as in 'rate 10mbit, delay 5ms'."""
+    def terms(self) -> list[str]:
+        """List the declared values, such as 'rate 10mbit' and 'delay 5ms'."""
         values = self.model_dump(exclude={"description"}, exclude_none=True)
-        return ", ".join(f"{name} {value}" for name, value in values.items())
+        return [f"{name} {value}" for name, value in values.items()]
+
+    @property
+    def summary(self) -> str:
+        return ", ".join(self.terms)

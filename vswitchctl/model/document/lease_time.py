@@ -8,6 +8,8 @@ from typing import Annotated, Any, Final
 
 from pydantic import BeforeValidator
 
+from vswitchctl.model.document.invalid_value import InvalidValue
+
 DEFAULT_LEASE_TIME: Final = "1h"
 
 MIN_SECONDS: Final = 120
@@ -41,9 +43,9 @@ def _normalize(value: Any) -> str:
     """Convert a lease time to the format of dnsmasq, for example '1h 30min' to '90m'."""
     seconds = parse_seconds(str(value)) if isinstance(value, str | int | float) else None
     if seconds is None or not MIN_SECONDS <= seconds <= MAX_SECONDS:
-        raise ValueError(
-            "the lease time must be a time from 2 minutes to 365 days; write a number of seconds, or a "
-            "number with a unit, e.g. 10m, 12h or 7d"
+        raise InvalidValue(
+            "the lease time must be a time from 2 minutes to 365 days",
+            "write a number of seconds, or a number with a unit, e.g. 10m, 12h or 7d",
         )
     for unit in "dhm":
         if seconds % _UNITS[unit] == 0:

@@ -11,6 +11,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import address_range, bounds
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
 from vswitchctl.model.document.value_types import names_joined_vm
 from vswitchctl.runtime.memo import function_cache
@@ -34,7 +35,7 @@ def _parse_ipv4(text: str) -> IPv4Address:
     try:
         return IPv4Address(text.strip())
     except AddressValueError as error:
-        raise ValueError(f"not an IPv4 address, e.g. 198.51.100.10: {error}") from error
+        raise InvalidValue("not an IPv4 address", example="198.51.100.10", detail=error) from error
 
 
 def _parse_outside_address(value: str) -> str:
@@ -46,7 +47,7 @@ def _parse_pool(value: str) -> str:
     text = address_range(value)
     first, last = bounds(text)
     if first.version != 4:
-        raise ValueError("NAT supports only IPv4; write an IPv4 address, e.g. 198.51.100.10")
+        raise InvalidValue("NAT supports only IPv4", "write an IPv4 address, e.g. 198.51.100.10")
     if int(last) - int(first) >= MAX_POOL:
         raise ValueError(f"a NAT pool can have at most {MAX_POOL} addresses")
     return text
@@ -58,7 +59,7 @@ def _parse_ports(value: object) -> object:
         value = str(value)
     match = _PORTS.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise ValueError("a port must be a number or a range, e.g. 443 or '8000-8100'")
+        raise InvalidValue("a port must be a number or a range", example="443 or '8000-8100'")
     first = int(match["first"])
     last = int(match["last"] or match["first"])
     if not 1 <= first <= last <= 65535:
@@ -68,9 +69,9 @@ def _parse_ports(value: object) -> object:
 
 def _parse_check(value: object) -> str:
     if not isinstance(value, str) or not re.fullmatch(_CHECK, value):
-        raise ValueError(
-            "not a valid health check; write 'tcp', or a percent-encoded HTTP path of at most 255 "
-            "characters, e.g. /healthz"
+        raise InvalidValue(
+            "not a valid health check",
+            "write 'tcp', or a percent-encoded HTTP path of at most 255 characters, e.g. /healthz",
         )
     return value if value.startswith("/") else "tcp"
 

@@ -18,6 +18,7 @@ from pydantic import (
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import whole
 from vswitchctl.model.document.value_types import (
     Entity,
@@ -55,12 +56,12 @@ def _split_number_and_unit(value: str, units: Mapping[str, int]) -> tuple[str, s
     """
     match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-zA-Z]*)\s*(?:/\s*s(?:ec)?)?", value.strip())
     if match is None:
-        raise ValueError("a rate must be a number with a unit, e.g. 100mbit")
+        raise InvalidValue("a rate must be a number with a unit", example="100mbit")
     number, written = match.groups()
     unit = written.lower()
     is_size = "byte" in units  # A burst size can be given in bytes, but a rate cannot.
     if not unit:
-        raise ValueError(f"the value has no unit; write {_suggest_units(number, is_size)}")
+        raise InvalidValue("the value has no unit", f"write {_suggest_units(number, is_size)}")
     if unit in ("k", "m", "g", "t") and not is_size:
         unit += "bit"
     if unit not in units:
@@ -75,15 +76,16 @@ def _unit_error(number: str, written: str, unit: str, units: Mapping[str, int]) 
     # Units such as 'mb' and 'mbps' are ambiguous. The final 's' has already been removed.
     ambiguous = re.fullmatch("(?P<prefix>[kmgt]?)(bp|b)?", unit)
     if ambiguous is None:
-        return ValueError(f"unknown unit '{written}'; use one of these units: {', '.join(units)}")
+        return InvalidValue(f"unknown unit '{written}'", f"use one of these units: {', '.join(units)}")
     prefix = ambiguous["prefix"]
     as_bits = f"{number}{prefix}bit"
     is_size = "byte" in units
     # A rate has no unit for bytes, so its suggestion is converted to bits.
     as_bytes = f"{number}{prefix}byte" if is_size else f"{float(number) * 8:.15g}{prefix}bit"
-    return ValueError(
+    return InvalidValue(
         f"the unit '{written}' is ambiguous, because some tools read the unit as bits, and others such "
-        f"as tc(8) read the unit as bytes; write {as_bits} for bits, or {as_bytes} for bytes"
+        f"as tc(8) read the unit as bytes",
+        f"write {as_bits} for bits, or {as_bytes} for bytes",
     )
 
 
@@ -127,9 +129,9 @@ def _text(value: Any) -> str:
 def _parse_rate(value: Any) -> str:
     bits = rate_bits(_text(value))
     if bits % 1000 or bits > MAX_METER_VALUE * 1000:
-        raise ValueError(
-            "a rate must be a whole number of kilobits per second, and at most 4294967295kbit; write a "
-            f"valid rate such as {min(MAX_METER_VALUE, max(1, bits // 1000))}kbit"
+        raise InvalidValue(
+            "a rate must be a whole number of kilobits per second, and at most 4294967295kbit",
+            f"write a valid rate such as {min(MAX_METER_VALUE, max(1, bits // 1000))}kbit",
         )
     number, unit = _split_number_and_unit(_text(value), _BITS)
     # Convert rates such as 4.1mbit to kbit, to avoid a rounding bug in older vswitchctl releases.
@@ -139,7 +141,7 @@ def _parse_rate(value: Any) -> str:
 
 def _parse_burst(value: Any) -> str:
     if burst_bits(_text(value)) > MAX_METER_VALUE * 1000:
-        raise ValueError("a burst can be at most 4294967295kbit; write a smaller value")
+        raise InvalidValue("a burst can be at most 4294967295kbit", "write a smaller value")
     number, unit = _split_number_and_unit(_text(value), _BITS | _BYTES)
     return number + unit
 
@@ -148,12 +150,12 @@ def _parse_packet_rate(value: Any) -> int:
     match = re.fullmatch(r"(?P<count>\d+)\s*(?P<unit>[a-zA-Z]*)", _text(value).strip())
     unit = match["unit"].lower() if match and match["unit"] else "pps"
     if match is None or isinstance(value, bool) or unit not in _PACKETS:
-        raise ValueError("not a number of packets per second; write a value such as 100pps or 2kpps")
+        raise InvalidValue("not a number of packets per second", "write a value such as 100pps or 2kpps")
     number = int(match["count"]) * _PACKETS[unit]
     if not 0 < number <= MAX_METER_VALUE:
-        raise ValueError(
-            "a packet rate must be between 1 and 4294967295 packets per second; write a value such as "
-            "100pps or 2kpps"
+        raise InvalidValue(
+            "a packet rate must be between 1 and 4294967295 packets per second",
+            "write a value such as 100pps or 2kpps",
         )
     return number
 
@@ -164,8 +166,8 @@ def _parse_dscp(value: Any) -> int | str:
         return dscp
     if isinstance(dscp, str) and dscp.lower() in DSCP:
         return dscp.lower()
-    raise ValueError(
-        f"not a DSCP value; write a number from 0 to 63, or one of these names: {', '.join(DSCP)}"
+    raise InvalidValue(
+        "not a DSCP value", f"write a number from 0 to 63, or one of these names: {', '.join(DSCP)}"
     )
 
 
@@ -192,8 +194,8 @@ class BothWays(BaseModel):
     @model_validator(mode="after")
     def _require_a_direction(self) -> BothWays:
         if all(value is None for _, value in self):
-            raise ValueError(
-                "the limit has no value for either direction; write {in: ...}, {out: ...} or both"
+            raise InvalidValue(
+                "the limit has no value for either direction", "write {in: ...}, {out: ...} or both"
             )
         return self
 

@@ -9,6 +9,7 @@ from typing import Annotated, Final, NamedTuple
 from pydantic import AfterValidator
 
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ONE_OR_MANY
 from vswitchctl.model.document.value_types import Entity
 
@@ -44,16 +45,18 @@ def parse_collector(text: str) -> Collector:
     try:
         address = ip_address(host)
     except ValueError:
-        raise ValueError(
-            "a collector must be an IP address with an optional port; write it as 192.0.2.9, "
-            '192.0.2.9:6343 or "[2001:db8::9]:6343"'
+        raise InvalidValue(
+            "a collector must be an IP address with an optional port",
+            'write it as 192.0.2.9, 192.0.2.9:6343 or "[2001:db8::9]:6343"',
         ) from None
     # Python counts the IPv6 loopback address as reserved.
     is_reserved = address.is_reserved and not address.is_loopback
     if address.is_unspecified or address.is_multicast or address.is_link_local or is_reserved or "%" in host:
-        raise ValueError("a collector needs a unicast address that is not link-local; write another address")
+        raise InvalidValue(
+            "a collector needs a unicast address that is not link-local", "write another address"
+        )
     if not 0 < port < 65536:
-        raise ValueError("the collector's UDP port is out of range; write a port from 1 to 65535")
+        raise InvalidValue("the collector's UDP port is out of range", "write a port from 1 to 65535")
     return Collector(address, port)
 
 

@@ -7,12 +7,15 @@ checked less strictly, so that they still load after an upgrade.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
 from socket import AF_INET, AF_INET6, inet_ntop, inet_pton
 from typing import Any, Final
 
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
+
+from vswitchctl.model.document.invalid_value import InvalidValue, NotAnAddressOrSubnet, NotASubnet
 
 STORED: Final = {"stored": True}
 """Pass this context to pydantic when loading a stored topology, to accept outdated syntax."""
@@ -33,7 +36,7 @@ def _clean_address(value: str, info: ValidationInfo) -> str:
     without_zone = re.sub("%[^/]*", "", text)
     if _is_stored(info):
         return without_zone
-    raise ValueError(f"an address in a topology cannot have an IPv6 zone ID; write {without_zone}")
+    raise InvalidValue("an address in a topology cannot have an IPv6 zone ID", f"write {without_zone}")
 
 
 def _host_masks(address_bits: int) -> dict[str, int]:
@@ -64,7 +67,7 @@ def as_numbers(text: str) -> tuple[int, int] | None:
     return int.from_bytes(packed, "big"), host_mask
 
 
-def _parse_subnet(value: str, info: ValidationInfo, error_prefix: str) -> str:
+def _parse_subnet(value: str, info: ValidationInfo, refuse: Callable[..., NotASubnet]) -> str:
     numbers = as_numbers(value)
     if numbers is not None:
         number, host_mask = numbers
@@ -74,11 +77,12 @@ def _parse_subnet(value: str, info: ValidationInfo, error_prefix: str) -> str:
     try:
         network = ip_network(text)
     except ValueError as error:
-        raise ValueError(f"{error_prefix}: {error}") from error
+        raise refuse(detail=error) from error
     if "/" not in text and not _is_stored(info) and ends_in_zero(network.network_address):
-        raise ValueError(
-            f"the subnet has no prefix length; write {text}/{probable_length(network.network_address)} "
-            f"for the subnet, or {network} for a single address"
+        raise InvalidValue(
+            "the subnet has no prefix length",
+            f"write {text}/{probable_length(network.network_address)} "
+            f"for the subnet, or {network} for a single address",
         )
     return str(network)
 
@@ -102,19 +106,23 @@ def probable_length(address: IPv4Address | IPv6Address) -> int:
 
 
 def subnet(value: str, info: ValidationInfo) -> str:
-    return _parse_subnet(value, info, "not a subnet in CIDR form, e.g. 10.1.0.0/24")
+    return _parse_subnet(value, info, partial(NotASubnet, "not a subnet in CIDR form", example="10.1.0.0/24"))
 
 
 def allowed_addresses(value: str, info: ValidationInfo) -> str:
     return _parse_subnet(
-        value, info, "not an address or subnet: write a valid value, e.g. 10.1.0.100 or 10.1.0.0/24"
+        value,
+        info,
+        partial(NotAnAddressOrSubnet, "not an address or subnet", example="10.1.0.100 or 10.1.0.0/24"),
     )
 
 
 def cidr(value: Any, info: ValidationInfo) -> str:
     if not isinstance(value, str):
-        raise ValueError("an address or subnet must be a string, e.g. 10.1.0.0/24")
-    return _parse_subnet(value, info, "not an address or subnet: write a valid value, e.g. 10.1.0.0/24")
+        raise InvalidValue("an address or subnet must be a string", example="10.1.0.0/24")
+    return _parse_subnet(
+        value, info, partial(NotAnAddressOrSubnet, "not an address or subnet", example="10.1.0.0/24")
+    )
 
 
 def route_target(value: str, info: ValidationInfo) -> str:
@@ -139,13 +147,15 @@ def interface_address(value: str, info: ValidationInfo) -> str:
         return value
     text = _clean_address(value, info)
     if text.lower() in ("any", "dhcp", "dhcp4", "dhcp6", "dynamic", "slaac"):
-        raise ValueError("not an IP address; write 'auto' to let vswitchctl assign a permanent address")
+        raise InvalidValue("not an IP address", "write 'auto' to let vswitchctl assign a permanent address")
     if "/" not in text:
-        raise ValueError("an address needs its prefix length, e.g. 10.1.0.11/24")
+        raise InvalidValue("an address needs its prefix length", example="10.1.0.11/24")
     try:
         return str(ip_interface(text))
     except ValueError as error:
-        raise ValueError(f"not an IP address with a prefix length, e.g. 10.1.0.11/24: {error}") from error
+        raise InvalidValue(
+            "not an IP address with a prefix length", example="10.1.0.11/24", detail=error
+        ) from error
 
 
 def address(value: str, info: ValidationInfo) -> str:
@@ -153,7 +163,7 @@ def address(value: str, info: ValidationInfo) -> str:
     try:
         return str(ip_address(text))
     except ValueError as error:
-        raise ValueError(f"not an IP address: {error}") from error
+        raise InvalidValue("not an IP address", detail=error) from error
 
 
 def tunnel_address(value: str, info: ValidationInfo) -> str:
@@ -161,8 +171,8 @@ def tunnel_address(value: str, info: ValidationInfo) -> str:
     try:
         interface = ip_interface(text)
     except ValueError as error:
-        raise ValueError(
-            f"not an IP address (valid examples are 192.0.2.1 and 192.0.2.1/24): {error}"
+        raise InvalidValue(
+            "not an IP address (valid examples are 192.0.2.1 and 192.0.2.1/24)", detail=error
         ) from error
     return str(interface) if "/" in text else str(interface.ip)
 
@@ -177,13 +187,15 @@ def mac(value: str) -> str:
     """Validate a unicast MAC address, and return it in lower case with colons."""
     text = value.strip().lower()
     if not _MAC_PATTERN.fullmatch(text):
-        raise ValueError("a MAC address must be six pairs of hex digits, e.g. 02:00:00:00:00:01")
+        raise InvalidValue("a MAC address must be six pairs of hex digits", example="02:00:00:00:00:01")
     digits = re.sub("[^0-9a-f]", "", text)
     first_byte = int(digits[:2], 16)
     if first_byte & 1:  # The lowest bit marks a group address (IEEE 802.3).
-        raise ValueError("this is a multicast MAC address; the second hex digit must be even")
+        raise InvalidValue("this is a multicast MAC address", "the second hex digit must be even")
     if not int(digits, 16):
-        raise ValueError("the all-zero MAC address is invalid; write another address, e.g. 02:00:00:00:00:01")
+        raise InvalidValue(
+            "the all-zero MAC address is invalid", "write another address, e.g. 02:00:00:00:00:01"
+        )
     return ":".join(digits[index : index + 2] for index in range(0, 12, 2))
 
 

@@ -23,6 +23,7 @@ from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.hosts import Host
 from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.links import Link, link_name
 from vswitchctl.model.document.networks import Network, Tenant
 from vswitchctl.model.document.nodes import (
@@ -163,9 +164,9 @@ def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network
             # The node's interfaces may already include the generated ones, which are not new.
             added += max(0, trunks * tenant_networks[node.tenant] - len(node.interfaces))
     if added > MAX_TRUNK_INTERFACES:
-        raise ValueError(
-            f"'trunk: all' would add {added:,} VLAN interfaces, and the limit is {MAX_TRUNK_INTERFACES:,}; "
-            "declare only the VLAN interfaces that each node needs"
+        raise InvalidValue(
+            f"'trunk: all' would add {added:,} VLAN interfaces, and the limit is {MAX_TRUNK_INTERFACES:,}",
+            "declare only the VLAN interfaces that each node needs",
         )
 
 

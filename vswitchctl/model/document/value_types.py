@@ -16,6 +16,7 @@ from pydantic import (
 from vswitchctl.model.document.address_ranges import address_range
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.spellings import (
     address,
@@ -67,16 +68,16 @@ def _check_nic_name(value: str) -> str:
         return _check_nic_name(nic) + dot + tag
     address = mac(value)
     if address != value:
-        raise ValueError(
-            f'the name of a NIC must be its MAC address in lower case with colons; write "{address}"'
+        raise InvalidValue(
+            "the name of a NIC must be its MAC address in lower case with colons", f'write "{address}"'
         )
     return address
 
 
 def _check_domain_name(value: str) -> str:
     if not value.isprintable() or "/" in value or value != value.strip():
-        raise ValueError(
-            "not a valid name for a libvirt domain; write the name as shown by 'virsh list --all'"
+        raise InvalidValue(
+            "not a valid name for a libvirt domain", "write the name as shown by 'virsh list --all'"
         )
     return value
 

@@ -10,6 +10,7 @@ from vswitchctl.model.document.placement import UDP_PORTS, placement, tunnel_end
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, Host, Overlay, Spanning
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
+from vswitchctl.topology.document import NO_HOST_ADDRESS
 from vswitchctl.topology.loading.marked_data import Path
 
 
@@ -179,7 +180,10 @@ def addresses(subject: Subject) -> Iterator[Issue]:
         if host.address is None:
             if name in tunnel_hosts or host.underlay is not None:
                 yield Issue(
-                    path, f"host '{name}' needs an IP address for its tunnels", "add 'address:' to the host"
+                    path,
+                    f"host '{name}' needs an IP address for its tunnels",
+                    "add 'address:' to the host",
+                    concern=NO_HOST_ADDRESS,
                 )
             continue
         address = ip_interface(host.address).ip

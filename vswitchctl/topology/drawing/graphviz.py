@@ -333,7 +333,7 @@ def _link_label(title: str, emulation: Emulation | None, status: str) -> str:
     """Return the label of a link. It omits the normal status, which would cover the lines of a fabric."""
     lines = [_in_small_font(title) + _format_status("" if status == "in-sync" else status)]
     if emulation is not None:
-        lines += map(_in_small_font, emulation.summary.split(", "))
+        lines += map(_in_small_font, emulation.terms)
     text = "<BR/>".join(filter(None, lines))
     return f"<{_with_white_background(text)}>" if text else ""
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pydantic_core import ErrorDetails
 
+from vswitchctl.model.document.invalid_value import InvalidValue, NotARange, NotASubnet
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path, shown
@@ -235,43 +236,40 @@ def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
     )
 
 
-_INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""The example address in the error message for an invalid address range.
-
-This private address would be a misleading example for NAT, so NAT errors show NAT_REMEDY instead.
-"""
-
 NAT_REMEDY: Final = (
     "set 'nat' to the router's address in its 'outside' network, as in 'nat: 198.51.100.10', or to a pool "
     "such as 198.51.100.10-19"
 )
 
 
+def _validator_error(details: ErrorDetails) -> InvalidValue:
+    error = details.get("ctx", {}).get("error", details["msg"])
+    return error if isinstance(error, InvalidValue) else InvalidValue(str(error))
+
+
 def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
-    """Explain the ValueError of a validator, whose text is 'PROBLEM; REMEDY' or 'PROBLEM, e.g. EXAMPLE'."""
     value = details["input"]
-    error_text = str(details.get("ctx", {}).get("error", details["msg"]))
-    problem, _, remedy = error_text.partition("; ")
+    loc = details["loc"]
+    error = _validator_error(details)
+    problem = error.problem
+    remedy = error.remedy
     if isinstance(value, Mapping):
-        return problem, remedy, ()
-    if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in error_text:
-        return f"{shown(value)}: {problem}", NAT_REMEDY, ()
-    if not remedy:
-        problem, remedy = _explain_by_example(error_text, value, details["loc"])
+        return problem if remedy else str(error), remedy, ()
+    if isinstance(error, NotARange) and loc[0] == "routers" and loc[2:] == ("nat",):
+        remedy = NAT_REMEDY  # The usual example is a private range, which would mislead here.
+    remedy = remedy or _suggest_address(value, loc)
+    if remedy and isinstance(error, NotASubnet):
+        problem = "the subnet address has host bits set"
+    if error.example and not remedy:
+        remedy = f"write a value such as {error.example}"
     return f"{shown(value)}: {problem}", remedy, ()
 
 
-def _explain_by_example(error_text: str, value: Any, loc: Path) -> tuple[str, str]:
-    """Return (problem, remedy) for a text 'PROBLEM, e.g. EXAMPLE'. Details after a colon are dropped."""
-    description, _, example = error_text.partition(", e.g. ")
-    problem = description.split(": ")[0]
-    correction = _suggest_address(value, loc)
-    if not correction:
-        remedy = f"write a value such as {example.split(': ')[0]}" if example else ""
-        return problem, remedy
-    if problem.startswith(("not a subnet", "not an address or subnet")):
-        return "the subnet address has host bits set", correction
-    return problem, correction
+def describe_expected(details: ErrorDetails) -> str:
+    """Say what a key expects without quoting its value, or return '' if the error does not tell."""
+    if details["type"] == "value_error":
+        return _validator_error(details).problem
+    return "expected a list" if details["type"] == "tuple_type" else ""
 
 
 def _suggest_address(value: Any, loc: tuple[str | int, ...]) -> str:

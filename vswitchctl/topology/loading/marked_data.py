@@ -13,11 +13,12 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from itertools import islice
 from typing import Any, NamedTuple
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.entity_id import Section, entity_id, interface_id
 from vswitchctl.model.identifiers import split_source
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.runtime.surrogates import SURROGATE_REMEDY, find_surrogates
-from vswitchctl.topology.document import MAX_FINDINGS, Finding
+from vswitchctl.topology.document import DUPLICATE, MAX_FINDINGS, Finding
 
 MAX_BYTES = 16 * 2**20
 """A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
@@ -112,8 +113,12 @@ class Source:
     data: Any = None
     findings: list[Finding] = field(default_factory=list)
 
-    def error(self, line: int, path: Path, message: str, remedy: str = "") -> None:
-        self.findings.append(Finding("error", self.place.file, line, path_text(path), message, remedy))
+    def error(
+        self, line: int, path: Path, message: str, remedy: str = "", concern: Concern | None = None
+    ) -> None:
+        self.findings.append(
+            Finding("error", self.place.file, line, path_text(path), message, remedy, concern)
+        )
 
     def twice(
         self, what: str, places: tuple[Place, Place], path: Path, remedy: str = "rename one of them"
@@ -121,7 +126,8 @@ class Source:
         """Add an error for a key or node that is defined twice. `places` holds both file positions."""
         first, second = places
         message = f"{what} appears twice, first on line {first.line}"
-        self.error(second.line, path, message, f"remove one of the two definitions, or {remedy}")
+        remedy = f"remove one of the two definitions, or {remedy}"
+        self.error(second.line, path, message, remedy, DUPLICATE)
 
     def refuse_surrogates(self) -> None:
         """Report each lone surrogate, and then discard the data, because later steps cannot encode it."""

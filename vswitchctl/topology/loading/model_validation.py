@@ -6,7 +6,6 @@ can still run on the rest of the topology.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import islice
@@ -18,9 +17,9 @@ from pydantic_core import ErrorDetails
 from vswitchctl.model.document.declaration import declared_keys, nested_models
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
+from vswitchctl.topology.document import INVALID_KEY, MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.loading.empty_values import counts_as_missing, is_empty
-from vswitchctl.topology.loading.error_messages import explain_validation_error, kind_of
+from vswitchctl.topology.loading.error_messages import describe_expected, explain_validation_error, kind_of
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import (
     MarkedDict,
@@ -166,37 +165,33 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
     Keys that expect a string only need quotes, and get no suggestion here.
     """
     try:
-        for path, value in booleans.items():
-            _set_value_at(data, path, str(value).lower())
-        return _collect_hints(data)
+        hints = _collect_hints(data, booleans)
+        other_hints = _collect_hints(data, {path: not value for path, value in booleans.items()})
     finally:
         for path, value in booleans.items():
             _set_value_at(data, path, value)
 
+    # A remedy that changes with the substituted string quotes it, although the user did not write it.
+    fixes = {}
+    for path, (remedy, expected) in hints.items():
+        other_remedy, _ = other_hints.get(path, ("", ""))
+        fixes[path] = remedy if remedy and remedy == other_remedy else expected
+    return fixes
 
-def _collect_hints(data: MarkedDict) -> dict[Path, str]:
-    """Validate the data, and return a hint for each invalid key."""
-    hints: dict[Path, str] = {}
+
+def _collect_hints(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, tuple[str, str]]:
+    """Write booleans as strings, and return the remedy and the expected value for each invalid key."""
+    for path, value in booleans.items():
+        _set_value_at(data, path, str(value).lower())
+    hints = {}
     try:
         Topology.model_validate(data)
     except ValidationError as error:
         for detail in error.errors(include_url=False):
             path = _document_path(detail, data)
             message, remedy, extra_path = explain_validation_error(detail)
-            hints[(*path, *extra_path)] = _hint_without_boolean(message, remedy)
+            hints[(*path, *extra_path)] = remedy, describe_expected(detail) or message
     return hints
-
-
-def _hint_without_boolean(message: str, remedy: str) -> str:
-    """Return a hint for a key that is wrongly set to a boolean.
-
-    Use the suggested fix `remedy`, unless it is empty or mentions 'true' or 'false'. In that case, use the
-    error message.
-    """
-    if remedy and not re.search(r"\b(true|false)\b", remedy):
-        return remedy
-    # Remove the parts that describe the substituted string, which the user did not write.
-    return re.sub(r"^'(true|false)': |, but found a string$", "", message)
 
 
 def _set_value_at(data: Any, path: Path, value: object) -> None:
@@ -258,7 +253,8 @@ def _convert_error(details: ErrorDetails, data: MarkedDict, place: Place) -> lis
         remedy = _tenant_remedy(data.get("tenants"))
     full_path = (*path, *extra_path)
     position = place_of(data, full_path, place)
-    findings = [Finding("error", position.file, position.line, path_text(full_path), message, remedy)]
+    concern = INVALID_KEY if "[key]" in details["loc"] else None
+    findings = [Finding("error", *position, path_text(full_path), message, remedy, concern)]
     if details["type"] == "union_tag_not_found" and extra_path:
         misspelt_kind_key = extra_path[0]
         findings += _validate_rest_of_node(details, misspelt_kind_key, data, place)

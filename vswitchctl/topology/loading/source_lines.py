@@ -7,7 +7,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Link, Topology, Uplink
 from vswitchctl.topology.checks.subject import Issue
-from vswitchctl.topology.document import Finding
+from vswitchctl.topology.document import NO_HOST_ADDRESS, Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_of
 from vswitchctl.topology.loading.model_validation import Shape
 from vswitchctl.topology.short_forms import Expansion
@@ -75,7 +75,7 @@ class SourceLocator:
         is to rewrite the list as a mapping.
         """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
-        if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
+        if is_listed and issue.concern == NO_HOST_ADDRESS:
             return f"write the hosts as a mapping: 'hosts: {{{issue.path[1]}: {{address: 192.0.2.1}}, ...}}'"
         return issue.remedy
 

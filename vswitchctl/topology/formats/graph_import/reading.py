@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 from typing import Any, Final
 
+from vswitchctl.topology.document import DUPLICATE
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.graph_import.containerlab import read_containerlab
 from vswitchctl.topology.formats.graph_import.gexf import read_gexf
@@ -102,7 +103,7 @@ def _read_json_or_yaml_graph(
     # Be lenient with imported files: report only syntax errors and duplicate keys.
     # Ambiguous YAML values, such as an unquoted 'yes', are accepted as strings.
     source.findings += [
-        finding for finding in parsed.findings if data is None or "appears twice" in finding.message
+        finding for finding in parsed.findings if data is None or finding.concern == DUPLICATE
     ]
     if data is None or source.findings:
         return None

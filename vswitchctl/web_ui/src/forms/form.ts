@@ -217,5 +217,6 @@ export function fieldOf(fields: Field[], finding: Finding): Field | undefined {
     const own = path?.join(".");
     return place === own || (own && !isName && place.startsWith(`${own}.`));
   });
-  return candidates.findLast(({ value }) => value && finding.message.includes(value)) ?? candidates.at(-1);
+  const isAboutKey = finding.concern?.kind === "invalid-key";
+  return candidates.find(({ isName }) => isName && isAboutKey) ?? candidates.at(-1);
 }
