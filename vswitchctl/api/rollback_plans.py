@@ -16,7 +16,7 @@ from vswitchctl.api.plan_all_hosts import plan_on_hosts
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Unconfirmed
-from vswitchctl.model.views.interruptions import CONFIRM_ADVICE, InterruptionKind, InterruptionView
+from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.runtime.time_scale import scaled
 
@@ -49,7 +49,7 @@ def find_rollback_interruptions(
 
 
 def _without_advice(interruption: InterruptionView) -> InterruptionView:
-    return interruption.model_copy(update={"message": interruption.message.removesuffix(CONFIRM_ADVICE)})
+    return interruption.model_copy(update={"message": interruption.effect or interruption.message})
 
 
 def _plan_rollback(host: Host, peers: Peers, change: Unconfirmed, all_hosts: bool) -> PlanView:

@@ -49,7 +49,8 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
 
 def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
     mark = "+" if line.gained else "-"
-    yield f"  {mark} {', '.join(_merge_ip_versions(line.traffic))}: {pairs_text(line)}"
+    traffic = line.summary or ", ".join(line.traffic)  # Allowance for 0.11.0: it sends no summary.
+    yield f"  {mark} {traffic}: {pairs_text(line)}"
     yield (
         f"      {_format_reason(line.reason, line.line)}; before: "
         f"{_format_reason(line.before, line.before_line)}"
@@ -58,14 +59,6 @@ def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
 
 def _format_reason(reason: str, line: str | None) -> str:
     return f"{reason} ({line})" if line else reason
-
-
-def _merge_ip_versions(texts: Sequence[str]) -> list[str]:
-    """Shorten a list of traffic types: 'tcp 80 (IPv4)' and 'tcp 80 (IPv6)' together become 'tcp 80'."""
-    names: dict[str, list[str]] = {}
-    for text in texts:
-        names.setdefault(text.partition(" (IPv")[0], []).append(text)
-    return [name if len(variants) > 1 else variants[0] for name, variants in names.items()]
 
 
 MAX_NAMES = 8

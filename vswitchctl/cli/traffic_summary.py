@@ -24,9 +24,9 @@ def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficC
 def _limits(change: TrafficChange) -> list[str]:
     """Return the addresses to which each side of a loss is limited."""
     sides = change.source_addresses, change.to_addresses
-    if change.gained:
+    if change.gained or change.any_address:
         return []
-    return [addresses for addresses in sides if addresses and not addresses.endswith("possibly any address")]
+    return [addresses for addresses in sides if addresses]
 
 
 def summary_text(changes: Sequence[TrafficChange]) -> str:
@@ -34,7 +34,7 @@ def summary_text(changes: Sequence[TrafficChange]) -> str:
 
     If only some sources have all traffic, the others are named apart, because they may be other tenants.
     """
-    unrestricted = {_name_source(change) for change in changes if _is_all_traffic(_name_traffic(change))}
+    unrestricted = {_name_source(change) for change in changes if change.all_traffic}
     parts = (
         [change for change in changes if _name_source(change) in unrestricted],
         [change for change in changes if _name_source(change) not in unrestricted],
@@ -45,7 +45,7 @@ def summary_text(changes: Sequence[TrafficChange]) -> str:
 def _upper_bound(changes: Sequence[TrafficChange]) -> str:
     """Everything that opens to the outside is listed, however long the text gets."""
     kinds = [_name_traffic(change) for change in changes]
-    if any(map(_is_all_traffic, kinds)):
+    if any(change.all_traffic for change in changes):
         kinds = ["all traffic"]
     sources = _join(map(_name_source, changes), ", ")
     is_opening = changes[0].gained and changes[0].networks[0] == "outside"
@@ -71,11 +71,6 @@ def _name_limit(changes: Sequence[TrafficChange]) -> str:
 
 def _name_traffic(change: TrafficChange) -> str:
     return f"{change.traffic} (inside port {change.inside_port})" if change.inside_port else change.traffic
-
-
-def _is_all_traffic(kind: str) -> bool:
-    """Return whether a description covers all traffic, without an exception or a particular way."""
-    return kind.startswith("all traffic") and "except" not in kind and " by " not in kind
 
 
 def name_destination(change: TrafficChange) -> str:

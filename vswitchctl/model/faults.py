@@ -17,7 +17,7 @@ class Fault(NamedTuple):
     - `doctor` shows the severity `down` as an error, and `degraded` or `unknown` as a warning.
     - `cause` identifies the problem, and `explained_by` lists the other causes that could have led to it.
     - `kind` and `name` identify a part of the network, such as an uplink. `HealthView` describes the fields
-      from `host` to `blocks`.
+      from `host` to `blocks`, and `condition`.
     - `area` and `check` are the labels in `doctor`. By default, a part's kind determines them.
     - `code` names a warning for `warning accept`. By default, it is derived from `check`.
     - `members` has the addresses of the database servers that the fault concerns.
@@ -43,6 +43,7 @@ class Fault(NamedTuple):
     code: str = ""
     members: tuple[str, ...] = ()
     concern: Concern = Concern()
+    condition: str = ""
 
     @property
     def is_present(self) -> bool:

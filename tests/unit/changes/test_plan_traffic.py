@@ -10,13 +10,14 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.samples.changed_shop import stored
 from vswitchctl.changes.declared.view import declared_plan, with_declared_plan
 from vswitchctl.changes.traffic import summary
-from vswitchctl.changes.traffic.words import with_way
+from vswitchctl.changes.traffic.words import describe_services
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.cli.plan_text import traffic_lines
 from vswitchctl.cli.traffic_summary import summary_text
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView, PlanView
 from vswitchctl.reachability.check import decide_assertions
+from vswitchctl.reachability.services import OF_VERSION, WHOLE, services
 
 SITE = """\
 name: t
@@ -443,7 +444,8 @@ def test_a_summary_names_every_port_that_opens_to_the_outside() -> None:
 
 
 def test_the_kind_of_address_does_not_read_as_part_of_an_exception() -> None:
-    words = with_way("all traffic except tcp (IPv4); udp (IPv6)", " by multicast")
+    some = (OF_VERSION[4] - services("tcp")) | (OF_VERSION[6] & services("udp"))
+    words = describe_services(some & WHOLE, [4, 6], " by multicast")
     assert words == "all traffic by multicast except tcp (IPv4); udp (IPv6) by multicast"
 
 

@@ -13,7 +13,7 @@ from vswitchctl.changes.traffic.lines import Line
 from vswitchctl.changes.traffic.reach import find_path, list_ways
 from vswitchctl.changes.traffic.reasons import explain
 from vswitchctl.changes.traffic.summary import TrafficSummary
-from vswitchctl.changes.traffic.words import describe_services, list_services, with_way
+from vswitchctl.changes.traffic.words import describe_services, join_services, list_services
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactLine, ImpactView, OutsideView
 from vswitchctl.reachability.addresses import VERSIONS, range_text
@@ -47,9 +47,20 @@ def _list_kinds(line: Line) -> tuple[str, ...]:
     kinds = []
     for version in VERSIONS:
         kinds += [
-            f"{with_way(item, line.way)} (IPv{version})" for item in list_services(line.services, version)
+            f"{join_services([item], line.way)} (IPv{version})"
+            for item in list_services(line.services, version)
         ]
     return tuple(kinds) or (line.change.traffic,)
+
+
+def _summarize_kinds(line: Line) -> str:
+    """Join the kinds of traffic, without the IP version of those that both versions have."""
+    suffixes = dict[str, str]()
+    for version in VERSIONS:
+        for item in list_services(line.services, version):
+            name = join_services([item], line.way)
+            suffixes[name] = "" if name in suffixes else f" (IPv{version})"
+    return ", ".join(name + suffix for name, suffix in suffixes.items()) or line.change.traffic
 
 
 def _describe_line(line: Line, kinds: tuple[str, ...], old: Stored, new: Stored) -> ImpactLine:
@@ -58,6 +69,7 @@ def _describe_line(line: Line, kinds: tuple[str, ...], old: Stored, new: Stored)
     return ImpactLine(
         **line.change.model_dump(exclude={"traffic"}),
         traffic=kinds,
+        summary=_summarize_kinds(line),
         reason=after.text,
         line=after.line(new.sources),
         before=before.text,

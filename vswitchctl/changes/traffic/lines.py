@@ -10,7 +10,7 @@ from vswitchctl.changes.traffic.difference import Difference
 from vswitchctl.changes.traffic.dns_names import NameDifference
 from vswitchctl.changes.traffic.groups import AddressKind, Group
 from vswitchctl.changes.traffic.reach import Path, Side
-from vswitchctl.changes.traffic.words import describe_addresses, describe_services, with_way
+from vswitchctl.changes.traffic.words import describe_addresses, describe_services, is_all_traffic
 from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
 from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
@@ -58,6 +58,7 @@ class _Part(NamedTuple):
     side: Side
     numbers: Ranges
     addresses: str
+    is_widened: bool = False
 
 
 class _Subject(NamedTuple):
@@ -140,7 +141,9 @@ def _unlimited(subject: _Subject) -> _Subject:
 
 
 def _widened(part: _Part) -> _Part:
-    return part._replace(addresses=part.addresses and f"{part.addresses}, and possibly any address")
+    if not part.addresses:
+        return part
+    return part._replace(addresses=f"{part.addresses}, and possibly any address", is_widened=True)
 
 
 def _describe_part(side: Side, ids: Ranges, path: Path) -> _Part:
@@ -186,6 +189,8 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         to_addresses=subject.receivers.addresses,
         inside_port=path.inside_port,
         certain=subject.is_certain,
+        all_traffic=path.kind <= AddressKind.OTHER and is_all_traffic(services),
+        any_address=subject.senders.is_widened or subject.receivers.is_widened,
     )
     ending = (
         change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
@@ -207,7 +212,7 @@ def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Gro
         versions = [
             key for key, some in VERSIONS.items() if sender.primary & some and receiver.primary & some
         ]
-    return with_way(describe_services(services, versions), _KIND_WORDS[path.kind])
+    return describe_services(services, versions, _KIND_WORDS[path.kind])
 
 
 def _name(group: Group, station: Station) -> str:
@@ -234,6 +239,7 @@ def _describe_name(found: NameDifference) -> Line:
     change = TrafficChange(
         gained=found.gained,
         traffic=describe_services(found.services, VERSIONS),
+        all_traffic=is_all_traffic(found.services),
         source=group.stations[0].name,
         to=found.name,
         pairs=len(group.stations),

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.changes.traffic.reach import NON_IP
 from vswitchctl.model.ip_numbers import ADDRESS_BITS
@@ -34,43 +34,64 @@ _USUAL: Final = (FILTERED & WHOLE) - _OTHER_ICMP - DHCP_REPLIES
 _PROTOCOL_SIZE: Final = PORT_MAX + 1
 
 
-def describe_services(some: Ranges, versions: Collection[int]) -> str:
+class ServiceWords(NamedTuple):
+    """Words for some services, such as 'tcp 80,443', and for the services that are excepted from them."""
+
+    included: str
+    excepted: str = ""
+
+
+_ALL_TRAFFIC: Final = ServiceWords("all traffic")
+
+
+def describe_services(some: Ranges, versions: Collection[int], way: str = "") -> str:
     """Return words such as 'icmp, tcp 80,443' or 'all traffic except tcp 22'.
 
     The IP version is named unless the words apply to all of the given `versions`.
     """
-    words = {version: ", ".join(list_services(some, version)) for version in VERSIONS}
-    words = {version: text for version, text in words.items() if text}
+    words = {version: tuple(list_services(some, version)) for version in VERSIONS}
+    words = {version: items for version, items in words.items() if items}
     if not words:
-        return "non-IP frames"
+        return f"non-IP frames{way}"
     if len(set(words.values())) == 1 and words.keys() >= set(versions):
-        return next(iter(words.values()))
-    return "; ".join(f"{text} (IPv{version})" for version, text in words.items())
+        return join_services(next(iter(words.values())), way)
+    return "; ".join(join_services(items, way, f" (IPv{version})") for version, items in words.items())
 
 
-def with_way(text: str, way: str) -> str:
-    """Add words such as ' by link-local address' to services, so that they do not read as an exception."""
-    parts = []
-    for part in text.split("; "):  # There is one part for each IP version.
-        included, word, excluded = part.partition(" except ")
-        parts.append(included + way + word + excluded)
-    return "; ".join(parts)
+def join_services(items: Iterable[ServiceWords], way: str, suffix: str = "") -> str:
+    """Join services, and put a `way` such as ' by multicast' where it does not read as an exception."""
+    texts = []
+    for included, excepted in items:
+        if excepted:
+            texts.append(f"{included}{way} except {excepted}")
+            way = ""
+        else:
+            texts.append(included)
+    return ", ".join(texts) + suffix + way
 
 
-def list_services(some: Ranges, version: int) -> list[str]:
-    """Return an item such as 'tcp 80,443' for each protocol of one IP version."""
+def is_all_traffic(some: Ranges) -> bool:
+    """Check whether the services are all those of their first IP version, and have no exception."""
+    items = list_services(some, 4) + list_services(some, 6)
+    return items[:1] == [_ALL_TRAFFIC] and not any(item.excepted for item in items)
+
+
+def list_services(some: Ranges, version: int) -> list[ServiceWords]:
+    """Return an item for each protocol of one IP version."""
     own = (some - NON_IP) & OF_VERSION[version]
     whole = own & WHOLE
-    fragmented = reassembled(own) - whole
-    return _list_whole(whole, version) + [f"fragmented {item}" for item in _list_whole(fragmented, version)]
+    items = _list_whole(whole, version)
+    for included, excepted in _list_whole(reassembled(own) - whole, version):
+        items.append(ServiceWords(f"fragmented {included}", excepted))
+    return items
 
 
-def _list_whole(some: Ranges, version: int) -> list[str]:
+def _list_whole(some: Ranges, version: int) -> list[ServiceWords]:
     others = _OTHER_PROTOCOLS & OF_VERSION[version] & WHOLE
     if 2 * (some & others).size < others.size:
-        return _list_protocols(some, version)
+        return list(map(ServiceWords, _list_protocols(some, version)))
     missing = _list_protocols((_USUAL & OF_VERSION[version]) - some, version)
-    return [f"all traffic except {', '.join(missing)}" if missing else "all traffic"]
+    return [_ALL_TRAFFIC._replace(excepted=", ".join(missing))]
 
 
 def _list_protocols(some: Ranges, version: int) -> list[str]:

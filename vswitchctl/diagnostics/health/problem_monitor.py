@@ -7,7 +7,6 @@ the metric `vswitchctl_problem`, on which the alert rules are based.
 from __future__ import annotations
 
 import logging
-import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -113,7 +112,9 @@ def _merge_by_cause(problems: Iterable[ProblemView]) -> dict[str, ProblemView]:
     for problem in problems:
         first = merged.setdefault(problem.cause, problem)
         if first is not problem:
-            merged[problem.cause] = first.model_copy(update={"reason": f"{first.reason}; {problem.reason}"})
+            reason = f"{first.reason}; {problem.reason}"
+            conditions = (*first.conditions, problem.kind, *problem.conditions)
+            merged[problem.cause] = first.model_copy(update={"reason": reason, "conditions": conditions})
     return merged
 
 
@@ -135,14 +136,14 @@ def _may_be_hidden(problem: ProblemView, found: Mapping[str, ProblemView]) -> bo
     return problem.kind != CHECK_FAILED and any(
         other.kind == CHECK_FAILED
         or (other.kind, other.severity) == ("switch", "down")
-        or problem.reason in other.consequences
+        or problem.cause in other.explains
         for other in found.values()
     )
 
 
-def _summary(problem: ProblemView) -> tuple[str, str]:
-    """Return the severity and the reason without its numbers, because counts and ages change all the time."""
-    return problem.severity, re.sub(r"\b\d+\b", "", problem.reason)
+def _summary(problem: ProblemView) -> object:
+    """Return the facts whose change is logged. The reason has counts and ages, which change all the time."""
+    return problem.severity, problem.conditions
 
 
 def _update(episode: _Episode, problem: ProblemView, now: float) -> None:

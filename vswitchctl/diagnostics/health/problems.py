@@ -50,4 +50,6 @@ def _build_problem(
         entity=worst.entity,
         source=worst.source,
         consequences=tuple(other_reasons),
+        explains=tuple(group_by_cause(consequences)),
+        conditions=(worst.condition, worst.name, *worst.ports, *worst.networks),
     )

@@ -8,7 +8,7 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
-from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
+from vswitchctl.drivers.ovsdb.ovs_locations import start_command
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.faults import Fault
@@ -100,7 +100,7 @@ def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> Fault:
 
 
 def _restart_remedy(host: str, settings: Settings) -> str:
-    command = start_remedy(settings.ovs_remote).removeprefix("start Open vSwitch: ")
+    command = start_command(settings.ovs_remote)
     return f"If the process exists but hangs, end it. Then start Open vSwitch on host {host}: {command}"
 
 

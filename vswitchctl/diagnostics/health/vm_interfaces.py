@@ -191,12 +191,10 @@ class InterfaceObserver:
     ) -> Verdict:
         """Run all checks on an interface of a running VM, and return the worst result."""
         if nic.type not in TAP_INTERFACE_TYPES:
-            return Verdict(
-                Health.UNCHECKED, f"the VM has a NIC of type '{nic.type}', which bypasses the switch"
-            )
+            return Verdict(Health.UNCHECKED, f"$vm has a NIC of type '{nic.type}', which bypasses the switch")
         has_tap_device = nic.device in evidence.mtus  # Only a device that exists has an MTU.
         if domain.uri in domains.silent and not has_tap_device:
-            return Verdict(Health.UNCHECKED, "the VM has lost its TAP device, and libvirt does not say why")
+            return Verdict(Health.UNCHECKED, "$vm has lost its TAP device, and libvirt does not say why")
         verdicts = [
             judge_nic(part, domain.name, nic, domains.own_networks),
             _judge_port(part, evidence),
@@ -219,7 +217,7 @@ class InterfaceObserver:
             return Verdict(
                 Health.UNCHECKED,
                 (
-                    "the connectivity of the VM cannot be checked, because an ARP flood on the host may "
+                    "the connectivity of $vm cannot be checked, because an ARP flood on the host may "
                     "hide the VM's ARP replies"
                 ),
             )
@@ -283,7 +281,7 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
         return WORKING
     return Verdict(
         Health.DOWN,
-        f"the VM is not connected to network {part.interface.network}: {reason}",
+        f"$vm is not connected to network {part.interface.network}: {reason}",
         f"Show the details: vswitchctl show topology {part.owner.topology}",
         explained_by=(switch_cause(snapshot.host), libvirt_cause(snapshot.host)),
     )
@@ -317,6 +315,7 @@ def _build_health_view(
         severity=verdict.health,
         reason=verdict.reason(vm, host),
         remedy=verdict.remedy,
+        condition=verdict.condition,
         ports=tuple(port.name for port in ports),
         explained_by=explained_by,
         blocks=_list_blockages(verdict, ports),

@@ -20,7 +20,7 @@ _ALL_IP_VERSIONS = 0
 class Verdict:
     """The result of the health check of a VM interface.
 
-    - `problem` describes the fault in a sentence that begins with 'the VM'.
+    - `problem` describes the fault with the placeholder $vm for the VM, and `condition` is its code.
     - `lacks_lease` is true if a stopped DHCP service would explain the fault.
     - `lacks_address` is true if the VM's NIC works, but the VM does not use its address.
     - `max_packet` is the largest packet size that works, if only large packets are lost.
@@ -36,25 +36,25 @@ class Verdict:
     ip_version: int = _ALL_IP_VERSIONS
     explained_by: tuple[str, ...] = ()
     lacks_address: bool = False
+    condition: str = ""
 
     def reason(self, vm: str, host: str) -> str:
-        """Return the problem text, with 'the VM' replaced by the names of the VM and its host."""
-        return self.problem.replace("the VM", f"VM {vm} on host {host}", 1)
+        """Return the problem text, with the names of the VM and its host."""
+        return self.problem.replace("$vm", f"VM {vm} on host {host}", 1)
 
 
 WORKING = Verdict(Health.OK)
-JUST_STARTED_TEXT = "has just started"
-JUST_STARTED = Verdict(Health.INACTIVE, f"the VM {JUST_STARTED_TEXT}")
+JUST_STARTED = Verdict(Health.INACTIVE, "$vm has just started", condition="just-started")
 """A VM that has just arrived by a migration gets this verdict too."""
 
 
 def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
     """Return the health of an interface if its VM is not running or the VM's state is unknown."""
     if domain is None and libvirt_replies:
-        return Verdict(Health.INACTIVE, "the VM is not defined in libvirt")
+        return Verdict(Health.INACTIVE, "$vm is not defined in libvirt")
     if domain is None or domain.unread:
         return Verdict(
-            Health.UNCHECKED, "the VM cannot be checked, because libvirt returns no details of the VM"
+            Health.UNCHECKED, "$vm cannot be checked, because libvirt returns no details of the VM"
         )
     if domain.migration:
         state = "migrating"
@@ -62,7 +62,7 @@ def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
         state = "starting"
     else:
         state = domain.state
-    return Verdict(Health.INACTIVE, f"the VM is not running ({state})")
+    return Verdict(Health.INACTIVE, f"$vm is not running ({state})")
 
 
 def judge_refused_nic(nic: RefusedNic) -> Verdict:
@@ -70,19 +70,26 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
     advice = nic.refusal.remedy
     remedy = f"{advice[:1].upper()}{advice[1:]}." if advice else "Correct the NIC in the VM's XML."
     causes = (nic.cause,) if nic.cause else ()
-    return Verdict(Health.DOWN, f"the VM has no network: {nic.refusal.reason}", remedy, explained_by=causes)
+    return Verdict(
+        Health.DOWN,
+        f"$vm has no network: {nic.refusal.reason}",
+        remedy,
+        explained_by=causes,
+        condition="refused",
+    )
 
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
     """Return the health of an interface that the topology lists but the running VM does not have."""
     if expected.has_joined:  # Users may unplug a NIC that is defined only in libvirt.
-        return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
+        return Verdict(Health.INACTIVE, f"$vm no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
     return Verdict(
         Health.DOWN,
-        f"the VM has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
+        f"$vm has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
         "Correct the MAC address in the topology file, or attach the NIC: "
         f"vswitchctl vm attach {domain.name} {expected.mac}",
+        condition="no-nic",
     )
 
 
@@ -96,8 +103,9 @@ def judge_nic(
     if not nic.link_up:
         return Verdict(
             Health.DOWN,
-            f"the VM has a NIC ({nic.mac}) whose link is set to down",
+            f"$vm has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
+            condition="link-down",
         )
     # For a NIC in the topology file, the file wins over the VM's XML. A different network in the XML is
     # therefore a fault only if the NIC has joined through its XML, or if the XML names one of our networks.
@@ -108,7 +116,7 @@ def judge_nic(
         return Verdict(
             Health.DEGRADED,
             (
-                f"the VM's NIC {nic.mac} should be in network {expected.interface.network}, but libvirt "
+                f"$vm's NIC {nic.mac} should be in network {expected.interface.network}, but libvirt "
                 "has moved the NIC to another network"
             ),
             "Detach the NIC and attach it again."
@@ -125,13 +133,14 @@ def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) 
     return Verdict(
         Health.DEGRADED,
         (
-            f"the VM loses packets that are larger than {device_mtu} bytes, which is the MTU of its TAP "
+            f"$vm loses packets that are larger than {device_mtu} bytes, which is the MTU of its TAP "
             f"device {device}. Network {expected.interface.network} has a larger MTU of {expected.mtu} "
             "bytes"
         ),
         f"Add <mtu size='{expected.mtu}'/> to the <interface> in the VM's XML. Then shut the VM down and "
         "start it again.",
         max_packet=device_mtu,
+        condition="mtu",
     )
 
 
@@ -173,21 +182,27 @@ def _missing_address_verdict(
         wrong = _find_wrong_address(expected, senders, _ip_version(address))
         if wrong:
             if wrong in former_addresses:
-                problem = f"the VM still uses its former address {wrong} instead of {address}"
+                problem = f"$vm still uses its former address {wrong} instead of {address}"
             else:
-                problem = f"the VM uses the wrong address {wrong} instead of {address}"
+                problem = f"$vm uses the wrong address {wrong} instead of {address}"
             remedy = _address_remedy(expected, address)
             if expected.topology is not None and wrong not in former_addresses:
                 remedy = f"{remedy} {describe_assignment(expected.topology, expected.name, wrong)}".rstrip()
-            return Verdict(health, problem, remedy, ip_version=lost_version, lacks_address=True)
+            return Verdict(
+                health,
+                problem,
+                remedy,
+                ip_version=lost_version,
+                lacks_address=True,
+                condition="wrong-address",
+            )
     return _no_reply_verdict(expected, missing[0], health, lost_version)
 
 
 def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> Verdict:
     return Verdict(
         Health.DOWN,
-        f"the VM uses the MAC address {used_mac} instead of {expected.mac}, so port security drops its "
-        "frames",
+        f"$vm uses the MAC address {used_mac} instead of {expected.mac}, so port security drops its frames",
         f"Set the MAC address in the VM to {expected.mac}, or add the MAC address {used_mac} to 'allowed'.",
     )
 
@@ -197,12 +212,12 @@ def _no_reply_verdict(
 ) -> Verdict:
     if expected.has_dhcp:
         problem = (
-            f"the VM does not reply at its address {address}: the VM is still booting, has not obtained "
+            f"$vm does not reply at its address {address}: the VM is still booting, has not obtained "
             "its DHCP lease, or uses another address"
         )
     else:
         problem = (
-            f"the VM does not reply at its address {address}: the VM is still booting, has not "
+            f"$vm does not reply at its address {address}: the VM is still booting, has not "
             "configured that address, or uses another address"
         )
     return Verdict(
@@ -212,6 +227,7 @@ def _no_reply_verdict(
             "Wait until the VM has finished booting. Then open its console to check the network "
             f"configuration. {_address_remedy(expected, address)}"
         ),
+        condition="silent",
         lacks_lease=expected.has_dhcp,
         ip_version=lost_version,
         lacks_address=True,

@@ -22,7 +22,8 @@ class Decision(NamedTuple):
     """The result of a packet trace, such as 'dropped', with its explanation.
 
     `decided` is the index of the trace step that determined the result, or None. If that step drops the
-    packet, `reason` says why.
+    packet, `reason` says why, and `brief` does so without naming a place. `unmatched` is true if the ACLs
+    block the packet because no rule matches.
     """
 
     verdict: Verdict
@@ -30,6 +31,8 @@ class Decision(NamedTuple):
     decided: int | None
     loss: Loss | None = None
     reason: str = ""
+    brief: str = ""
+    unmatched: bool = False
 
 
 class FlowOrigins:
@@ -77,7 +80,7 @@ class Drop(NamedTuple):
     def step(self) -> TraceStep:
         return self.walk.steps[self.last]
 
-    def with_reason(self, reason: str) -> Decision:
+    def with_reason(self, reason: str, line: str = "") -> Decision:
         """Return a trace result that reads 'dropped on bridge NAME: REASON'."""
-        sentence = f"dropped on bridge {self.step.bridge}: {reason}"
-        return Decision("dropped", sentence, self.last, reason=reason)
+        sentence = f"dropped on bridge {self.step.bridge}: {reason}{line}"
+        return Decision("dropped", sentence, self.last, reason=reason + line, brief=reason)

@@ -251,6 +251,8 @@ class LiveService:
             table=hop.table,
             verdict=decision.verdict,
             sentence=decision.sentence,
+            brief=decision.brief,
+            unmatched=decision.unmatched,
             entity=hop.entity,
             rule=hop.rule,
             source=hop.source,

@@ -209,7 +209,8 @@ class Judge(FlowOrigins):
             decision = hooks.drops[step.table](drop) if step.table in hooks.drops else None
             if decision:
                 return decision
-        return drop.with_reason(self._drop_reason(walk, last, packet, source))
+        line = self.line(source.owner) if step.table == CLASSIFY.id else ""
+        return drop.with_reason(self._drop_reason(walk, last, packet, source), line)
 
     def _drop_reason(self, walk: Walk, last: int, packet: Packet, source: Sender) -> str:
         """Return a general reason for a drop, used if no feature (such as ACLs) gives a specific reason."""
@@ -222,7 +223,6 @@ class Judge(FlowOrigins):
                 if tag
                 else f"no network accepts untagged frames from {source.end}"
             )
-            reason += self.line(source.owner)
         elif step.table in (L2_LOOKUP.id, FLOOD.id):
             mac = packet.fields.get("dl_dst", "")
             network = f"network {source.network}" if source.network else "the packet's network"

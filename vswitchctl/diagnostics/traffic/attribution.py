@@ -188,10 +188,8 @@ class Attribution:
         if Section.ACLS.has(entity) and drop.rule:
             return {"acl": Section.ACLS.name_of(entity), "rule": drop.rule, "line": drop.source}
         interface = self._topology.interface(drop.interface) if drop.table in _DIRECTIONS else None
+        line = drop.source
         if interface is not None and interface.acls:
             # No rule matched. The line of the ACL is the place to add a rule.
-            return {
-                "reason": drop.sentence,
-                "line": line_of(self._stored, Section.ACLS.id(interface.acls[0])),
-            }
-        return {"reason": drop.sentence, "line": drop.source}
+            line = line_of(self._stored, Section.ACLS.id(interface.acls[0]))
+        return {"reason": drop.sentence, "brief": drop.brief, "unmatched": drop.unmatched, "line": line}

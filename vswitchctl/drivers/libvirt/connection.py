@@ -99,6 +99,8 @@ class Connection:
     ) -> None:
         self.uri = uri
         self.cache = LibvirtState(silent=f"libvirt at {uri} has not answered yet")
+        self.failure = ""
+        """The reason why the connection last failed."""
         self.paused: dict[str, tuple[float, int]] = {}
         self.left: set[str] = set()
         self.attempted = threading.Event()
@@ -390,6 +392,7 @@ class Connection:
         LOG.info("connected to libvirt at %s", self.uri)
 
     def _fail(self, why: str) -> None:
+        self.failure = why
         if not self.cache.silent:
             LOG.warning("libvirt at %s: %s", self.uri, why)
         self._disconnect()

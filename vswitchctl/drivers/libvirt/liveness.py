@@ -37,10 +37,7 @@ def _call(connection: Connection, result: Future[str]) -> None:
     connection.attempted.wait()
     handle = connection.handle
     if handle is None:
-        result.set_result(
-            connection.cache.silent.partition("does not answer: ")[2]
-            or "the daemon is not connected to libvirt"
-        )
+        result.set_result(connection.failure or "the daemon is not connected to libvirt")
         return
     try:
         # Probe with getLibVersion, which works even if libvirtd's regular worker threads are busy.

@@ -22,19 +22,21 @@ SYSTEM_RUN_DIRECTORIES: Final = ("/run/openvswitch", "/var/run/openvswitch")
 
 
 def start_remedy(remote: str) -> str:
-    """Return a hint that tells the user how to start Open vSwitch.
+    return f"start Open vSwitch: {start_command(remote)}"
+
+
+def start_command(remote: str) -> str:
+    """Return the command that starts Open vSwitch.
 
     The right command depends on `remote`, the address of the database socket.
     """
     units = [unit for unit in UNITS if any(Path(directory, unit).exists() for directory in UNIT_DIRECTORIES)]
     service = f"sudo systemctl start {units[0].removesuffix('.service')}" if units else ""
     if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM_RUN_DIRECTORIES:
-        return f"start Open vSwitch: {service or 'sudo /usr/share/openvswitch/scripts/ovs-ctl start'}"
+        return service or "sudo /usr/share/openvswitch/scripts/ovs-ctl start"
     if service:
-        return (
-            f"start Open vSwitch: sudo vswitchctl up, or start the system's Open vSwitch service: {service}"
-        )
-    return "start Open vSwitch: sudo vswitchctl up"
+        return f"sudo vswitchctl up, or start the system's Open vSwitch service: {service}"
+    return "sudo vswitchctl up"
 
 
 class OvsLocator:

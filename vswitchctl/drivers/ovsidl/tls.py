@@ -38,7 +38,7 @@ class Identity:
     """Loads the TLS client credentials `ca.crt`, `host.crt` and `host.key` from a directory.
 
     `directory` is None if the client has no certificate. `failure` holds the TLS error of the last
-    connection, if any. Its text calls the server "the peer", which `describe_failure` replaces.
+    connection, if any. Its text lacks the subject, which `describe_failure` adds.
     """
 
     def __init__(self, directory: Path | None) -> None:
@@ -118,14 +118,14 @@ class Identity:
 
         `peer` is the name of the server in the description, such as 'the switch'.
         """
-        return self.failure.replace("the peer", peer, 1)
+        return self.failure and f"{peer} {self.failure}"
 
     def note(self, error: ssl.SSLError) -> None:
         """Record why the client or the server rejected the TLS connection."""
         if isinstance(error, ssl.SSLCertVerificationError):
-            self.failure = f"the peer presented an invalid certificate: {error.verify_message}"
+            self.failure = f"presented an invalid certificate: {error.verify_message}"
         else:
-            self.failure = f"the peer refused the TLS connection: {error.reason or error}"
+            self.failure = f"refused the TLS connection: {error.reason or error}"
 
 
 def _issued_by(certificate: Certificate, authority: Certificate) -> bool:
@@ -160,7 +160,7 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
         try:
             context = identity.check()
         except UserError as error:
-            identity.failure = f"the peer cannot be contacted, because {error.message}"
+            identity.failure = f"cannot be contacted, because {error.message}"
             return errno.EACCES, None
         address = ovs.socket_util.inet_parse_active(suffix, 0, raises=False)
         family, tcp_socket = ovs.socket_util.inet_create_socket_active(socket.SOCK_STREAM, address)

@@ -66,6 +66,9 @@ def _inbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     """Return the trace stage that summarizes a packet's path through the inbound or outbound ACL tables."""
     stage = _verdict_stage(context, steps, end, inbound=inbound)
+    stage = stage.model_copy(
+        update={"interface": end, "unmatched": stage.stops and context.decision.unmatched}
+    )
     interface = context.topology.interface(end)
     if interface is None or not interface.audit or stage.stops:
         return stage
@@ -161,7 +164,7 @@ def _explain_drop(drop: Drop) -> Decision:
             verdict: Verdict = "rejected" if _is_rejected(drop, path) else "blocked"
             return Decision(verdict, f"{verdict} by {origins.rule_words(flow_owner, rule)}", number)
     earlier_steps = path[: path.index(number)]
-    return Decision("blocked", _explain_drop_without_rule(drop, walk.steps[number], earlier_steps), number)
+    return _explain_drop_without_rule(drop, number, earlier_steps)
 
 
 def _is_rejected(drop: Drop, path: Sequence[int]) -> bool:
@@ -176,10 +179,11 @@ def _is_rejected(drop: Drop, path: Sequence[int]) -> bool:
     return any(_REJECTS.search(action) for step in commit_steps for action in step.actions)
 
 
-def _explain_drop_without_rule(drop: Drop, step: TraceStep, earlier_steps: Sequence[int]) -> str:
-    """Explain that the default policy or the connection state has blocked the packet in `step`."""
+def _explain_drop_without_rule(drop: Drop, number: int, earlier_steps: Sequence[int]) -> Decision:
+    """Explain that the default policy or the connection state has blocked the packet in step `number`."""
     origins = drop.origins
     walk = drop.walk
+    step = walk.steps[number]
     # The last conntrack flow, or else the conntrack zone, reveals the interface whose ACLs apply.
     conntrack_steps = [index for index in earlier_steps if walk.steps[index].table in CT_TABLES]
     conntrack_origin = origins.owner(walk.steps[conntrack_steps[-1]]) if conntrack_steps else None
@@ -192,12 +196,14 @@ def _explain_drop_without_rule(drop: Drop, step: TraceStep, earlier_steps: Seque
         line = origins.line(interface_owner)
     if _is_unmatched(step):
         direction = "outbound" if step.table == ACL_FROM.id else "inbound"
-        return f"blocked by the ACLs of {end}: no {direction} rule allows the packet{line}"
+        brief = f"no {direction} rule allows the packet"
+        text = f"blocked by the ACLs of {end}: {brief}{line}"
+        return Decision("blocked", text, number, brief=brief, unmatched=True)
     state = match_words(step.match, origins.names.of_bridge(step.bridge))
-    text = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'{line}"
-    if "invalid" in state.split(" and "):
-        return f"{text}; {_ASYMMETRIC_PATH_REMEDY}"
-    return text
+    text = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'"
+    if "+inv" in step.match:
+        return Decision("blocked", f"{text}{line}; {_ASYMMETRIC_PATH_REMEDY}", number)
+    return Decision("blocked", text + line, number, brief=text)
 
 
 HOOKS = TraceHooks(

@@ -23,7 +23,6 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import (
-    CONFIRM_ADVICE,
     CutConnection,
     InterruptionKind,
     InterruptionView,
@@ -171,11 +170,15 @@ def _untried_parts(paths: ChangedPaths) -> Iterator[InterruptionView]:
     for parts, networks in networks_by_parts.items():
         is_single = len(networks) == 1
         names = list_some([f"'{network}'" for network in networks])
+        effect = (
+            f"may cut the traffic of {'network' if is_single else 'networks'} {names} across "
+            f"{list_some(sorted(parts))} if the physical network does not carry it"
+        )
         yield InterruptionView(
             kind=InterruptionKind.UNKNOWN,
             entity=Section.NETWORKS.id(networks[0]) if is_single else "",
-            message=f"may cut the traffic of {'network' if is_single else 'networks'} {names} across "
-            f"{list_some(sorted(parts))} if the physical network does not carry it{CONFIRM_ADVICE}",
+            message=f"{effect}, so apply this change with --confirm",
+            effect=effect,
         )
 
 

@@ -35,7 +35,6 @@ SETTLED = scaled(60.0)
 The holder, which is the host whose record of a NIC counts, keeps its records during this period.
 """
 
-_WARNING = ". Warning: "
 """This text joins a warning to the message of an event. A message that contains it is also logged."""
 
 _NicKey = tuple[str, str]
@@ -60,7 +59,7 @@ class JoinedNicReporter(DatabaseWorker):
         self._same_networks = Steady[Mapping[Owner, ManagedLibvirtNetwork]]()
         self._find_local_nics = Latest(_find_local_nics)
         self._describe_joins = Latest(_describe_joins)
-        self._recorded_messages: Mapping[Owner, str] | None = None
+        self._recorded_messages: Mapping[Owner, tuple[str, bool]] | None = None
         self._cached_records: dict[_NicKey, JoinedNic] = {}
         self._destinations: dict[_NicKey, str] = {}
         """The host to which each NIC has migrated from here, once that host has had a record of it."""
@@ -198,13 +197,13 @@ class JoinedNicReporter(DatabaseWorker):
         self._recorded_messages = messages
         if previous_messages is None or previous_messages is messages:
             return
-        for owner, message in messages.items():
-            if previous_messages.get(owner) != message:
+        for owner, (message, is_warning) in messages.items():
+            if previous_messages.get(owner) != messages[owner]:
                 # A refusal is filed under the VM's node, and a join under the interface.
                 refused = Section.NODES.has(owner.entity)
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
                 self.record_event(NewEvent(kind, message, owner.topology, owner.entity))
-                if _WARNING in message:
+                if is_warning:
                     LOG.warning("%s", message, extra={"topology": owner.topology, "entity": owner.entity})
 
     def _log_refused_claims(self, intent: Intent) -> None:
@@ -256,12 +255,12 @@ def _find_local_nics(
     return {(nic.domain, nic.mac): nic for nic in joining_nics(networks, domains, declared)}
 
 
-def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
-    """Return the message of an event for each NIC of the host that has joined a network or was refused."""
+def _describe_joins(host: str, intent: Intent) -> dict[Owner, tuple[str, bool]]:
+    """Return a message for each NIC of the host that has joined or was refused, and whether it warns."""
     domains = {
         record.domain for stored in intent.values() for record in stored.joined_nics if record.host == host
     }
-    messages = dict[Owner, str]()
+    messages = {}
     for name, stored in intent.items():
         if not stored.joined_nics:
             continue
@@ -274,13 +273,13 @@ def _describe_joins(host: str, intent: Intent) -> dict[Owner, str]:
                 owner, message = _describe_join(
                     name, node_name, node.description, mac, interface.network, interface.ip
                 )
-                messages[owner] = message
                 warning = reserved and describe_yielded(reserved, interface.network, mac, interface.ip)
                 if warning:
-                    messages[owner] += _WARNING + warning
+                    message += f". Warning: {warning}"
+                messages[owner] = message, bool(warning)
             entity = Section.NODES.id(node_name) if stored.refused_nics else None
             if entity is not None and entity in stored.refused_nics:
-                messages[Owner(name, entity)] = f"{node.description}: {stored.refused_nics[entity]}"
+                messages[Owner(name, entity)] = f"{node.description}: {stored.refused_nics[entity]}", False
     return messages
 
 

@@ -71,7 +71,12 @@ def _nat_stage(context: Context, translation: Translation) -> Stage:
 
 def _explain_drop(drop: Drop) -> Decision | None:
     cause = drop.origins.owner(drop.step)
-    return drop.with_reason(_drop_reason(drop.origins, drop.step, *cause)) if cause else None
+    if not cause:
+        return None
+    owner, rule = cause
+    if drop.step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
+        return drop.with_reason("the target of this floating IP matches no VM yet", drop.origins.line(*cause))
+    return drop.with_reason(_drop_reason(drop.origins, drop.step, owner, rule))
 
 
 def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int) -> str:
@@ -83,8 +88,6 @@ def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int)
         )
     is_inbound = step.table != NAT_OUT_DONE.id
     if is_inbound:
-        if FLOATING_RULE < rule < FORWARD_RULE:
-            return "the target of this floating IP matches no VM yet" + origins.line(owner, rule)
         return f"{router} has no NAT connection and no port forward that matches the packet"
     if rule == EXHAUSTED_RULE:
         return f"{router} has no free NAT port for the packet, or has reached its connection limit"

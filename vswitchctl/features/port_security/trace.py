@@ -25,13 +25,13 @@ from vswitchctl.pipeline.tables import (
 )
 from vswitchctl.pipeline.trace_text import TraceStep
 
-_DHCP_SERVER = "endpoint {} may not act as a DHCP server without 'dhcp_server: true'"
-_ROUTER = "endpoint {} may not send router advertisements or redirects without 'router: true'"
+_DHCP_SERVER = "may not act as a DHCP server without 'dhcp_server: true'"
+_ROUTER = "may not send router advertisements or redirects without 'router: true'"
 _DROP_REASONS = {
     **dict.fromkeys(("tp_src=67", "tp_dst=68", "tp_src=547", "tp_dst=546"), _DHCP_SERVER),
     **dict.fromkeys(("icmp_type=134", "icmp_type=137"), _ROUTER),
-    "dl_dst=01:80:c2:00:00:00": "endpoint {} may not send spanning tree BPDUs",
-    "nd_target=::": "endpoint {} may not send a neighbour solicitation without a target address",
+    "dl_dst=01:80:c2:00:00:00": "may not send spanning tree BPDUs",
+    "nd_target=::": "may not send a neighbour solicitation without a target address",
 }
 """The explanations for packet types that port security drops regardless of their source address.
 
@@ -43,7 +43,7 @@ _CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"
 
 
 def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
-    """Return the interface that sent the packet, and the reason why port security dropped the packet."""
+    """Return the interface that sent the packet, and what it may not do, as in 'may not send ...'."""
     vlan_interface = f"{source.end}.{fields.get('dl_vlan')}"
     if source.is_endpoint and source.topology.interface(vlan_interface) is not None:
         source = replace(source, end=vlan_interface)
@@ -52,33 +52,33 @@ def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[S
         return source, _wrong_address(field, fields, source)
     for condition in step.match.split(","):
         if condition in _DROP_REASONS:
-            return source, _DROP_REASONS[condition].format(source.end)
+            return source, _DROP_REASONS[condition]
     return source, _wrong_mac_or_claim(fields, source)
 
 
 def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
     macs = _allowed_macs(source)
     if _is_none_of("dl_src", fields, macs):
-        reason = f"endpoint {source.end} may not send from MAC address {fields['dl_src']}"
+        reason = f"may not send from MAC address {fields['dl_src']}"
         return _with_alternatives(reason, macs)
     sending_macs = [mac for mac in macs if not _is_none_of("dl_src", fields, [mac])]
     for field, protocol in _INNER_MACS.items():
         if _is_none_of(field, fields, sending_macs):
-            reason = f"endpoint {source.end} may not use MAC address {fields[field]} in {protocol}"
+            reason = f"may not use MAC address {fields[field]} in {protocol}"
             return _with_alternatives(reason, macs)
     for field, protocol in _CLAIMED_ADDRESSES.items():
         if field in fields:
             return _wrong_address(field, fields, source, claimed_in=protocol)
-    return f"endpoint {source.end} may not send from the packet's source MAC and IP addresses"
+    return "may not send from the packet's source MAC and IP addresses"
 
 
 def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str = "") -> str:
     if field not in fields:  # Use a generic message if the kernel datapath did not report the address.
-        return f"endpoint {source.end} may not send from this IP address"
+        return "may not send from this IP address"
     if claimed_in:
-        reason = f"endpoint {source.end} may not claim IP address {fields[field]} in {claimed_in}"
+        reason = f"may not claim IP address {fields[field]} in {claimed_in}"
     else:
-        reason = f"endpoint {source.end} may not send from IP address {fields[field]}"
+        reason = f"may not send from IP address {fields[field]}"
     version = 6 if ":" in fields[field] else 4
     allowed = _allowed_addresses(source, version, fields)
     if source.is_endpoint and not allowed:
@@ -126,9 +126,10 @@ def _with_alternatives(reason: str, addresses: Sequence[str]) -> str:
 
 
 def _explain_drop(drop: Drop) -> Decision:
-    sender, reason = explain_refusal(drop.step, drop.packet.fields, drop.source)
-    reason += drop.origins.line(sender.owner)
-    return Decision("dropped", f"dropped by port security: {reason}", drop.last, reason=reason)
+    sender, refusal = explain_refusal(drop.step, drop.packet.fields, drop.source)
+    reason = f"endpoint {sender.end} {refusal}{drop.origins.line(sender.owner)}"
+    brief = f"port security: the source {refusal}"
+    return Decision("dropped", f"dropped by port security: {reason}", drop.last, reason=reason, brief=brief)
 
 
 def _drop_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:

@@ -155,6 +155,7 @@ class HealthView(OnHost):
         ),
     )
     blocks: tuple[Blockage, ...] = Field((), description="The packets that are lost because of the fault.")
+    condition: str = Field("", description="A code for the reason, such as 'just-started', if it has one.")
 
     @property
     def is_fault(self) -> bool:

@@ -23,9 +23,6 @@ class InterruptionKind(StrEnum):
     UNKNOWN = "unknown"
 
 
-CONFIRM_ADVICE = ", so apply this change with --confirm"
-"""This ends the message about a risk that depends on the physical network."""
-
 _LATER_KINDS: dict[str, int] = {
     InterruptionKind.UNKNOWN: 1,
     InterruptionKind.GATEWAY_MOVES: 2,
@@ -61,6 +58,7 @@ class InterruptionView(View):
     message: str = Field(
         description="What the change does, such as 'cuts 12 open connections from web1 to db1:5432'."
     )
+    effect: str = Field("", description="The message without its advice, if it has any.")
     route: str = Field("", description="The ends of the listed connections, as in 'from web1 to db1:5432'.")
     count: int = Field(0, description="The number of listed connections.")
     connections: tuple[CutConnection, ...] = Field(

@@ -141,6 +141,10 @@ class TrafficChange(ChangedPairs):
             "The protocols and ports of the traffic, such as 'tcp 80,443' or 'all traffic except udp 53'."
         )
     )
+    all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")
+    any_address: bool = Field(
+        False, description="True if further addresses than the named ones may be affected."
+    )
 
 
 class NameUse(View):
@@ -246,6 +250,9 @@ class ImpactLine(ChangedPairs):
     """Traffic that a topology change newly allows or blocks, with the reasons for the first pair."""
 
     traffic: tuple[str, ...]
+    summary: str = Field(
+        "", description="The traffic in one line, which names an IP version only if it matters."
+    )
     reason: str = Field(description="The reason why the traffic is allowed or blocked after the change.")
     line: str | None = Field(
         None,

@@ -175,6 +175,8 @@ class Stage(View):
             "matches, this field gives the location of the topology object that handles the packet."
         ),
     )
+    interface: str = Field("", description="The interface whose ACLs this stage applies, if any.")
+    unmatched: bool = Field(False, description="True if the ACLs block the packet because no rule matches.")
     vlan: int | None = Field(None, description="The VLAN ID with which the packet is tagged.")
     vni: int | None = Field(
         None, description="The virtual network identifier (VNI) of the packet in a tunnel."
@@ -418,6 +420,8 @@ class DroppedPacket(View):
     table: str
     verdict: Verdict
     sentence: str
+    brief: str = Field("", description="The reason for the drop without its place, if that is shorter.")
+    unmatched: bool = Field(False, description="True if the ACLs block the packet because no rule matches.")
     entity: str = Field(
         "", description="The topology object whose flow dropped the packet, as 'topology/kind/name'."
     )

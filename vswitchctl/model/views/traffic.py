@@ -33,6 +33,8 @@ class ObservedTraffic(View):
     rule: int = Field(0, description="The number of the deciding rule, or 0.")
     line: str | None = Field(None, description="The 'file:line' of the deciding rule or object.")
     reason: str = Field("", description="An explanation of the verdict, if no rule decides.")
+    brief: str = Field("", description="The reason for the drop without its place, if that is shorter.")
+    unmatched: bool = Field(False, description="True if the ACLs block the packet because no rule matches.")
     count: int = Field(0, description="The number of tracked connections, or the number of dropped packets.")
 
 

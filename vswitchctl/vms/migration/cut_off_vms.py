@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
-from vswitchctl.diagnostics.health.vm_verdicts import JUST_STARTED_TEXT
+from vswitchctl.diagnostics.health.vm_verdicts import JUST_STARTED
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import Health, HealthView
@@ -46,7 +46,9 @@ def _running_interfaces(health: Sequence[HealthView]) -> dict[tuple[str, str], l
     """Return the interfaces of the running VMs by their host and topology."""
     interfaces = defaultdict[tuple[str, str], list[str]](list)
     for view in health:
-        is_running = view.health is not Health.INACTIVE or view.reason.endswith(JUST_STARTED_TEXT)
+        # Allowance for 0.11.0: its reports have no condition, and these words can no longer change there.
+        is_new = view.condition == JUST_STARTED.condition or view.reason.endswith("has just started")
+        is_running = view.health is not Health.INACTIVE or is_new
         if view.kind == "vm-interface" and view.name and is_running:
             interfaces[view.host, view.topology].append(view.name)
     return interfaces

@@ -75,7 +75,7 @@ def test_a_new_reason_is_logged_but_a_new_count_is_not(site):
 
 
 @pytest.mark.parametrize(
-    "cover", [problem("switch"), problem("uplink", consequences=("it is broken",)), Unreachable("no reply")]
+    "cover", [problem("switch"), problem("uplink", explains=("future:hv1",)), Unreachable("no reply")]
 )
 def test_a_problem_does_not_end_while_another_hides_it(site, cover):
     site.check(problem(), times=2)

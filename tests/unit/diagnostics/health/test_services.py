@@ -114,7 +114,7 @@ def test_only_a_smaller_tap_mtu_is_a_fault():
 
 def test_migrating_vm_is_inactive():
     verdict = judge_absent_vm(replace(RUNNING, state="paused", migration="out"), libvirt_replies=True)
-    assert (verdict.health, verdict.problem) == (Health.INACTIVE, "the VM is not running (migrating)")
+    assert (verdict.health, verdict.problem) == (Health.INACTIVE, "$vm is not running (migrating)")
 
 
 def test_only_a_vm_that_starts_after_the_daemon_is_new():

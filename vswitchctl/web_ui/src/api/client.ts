@@ -12,7 +12,7 @@ const TOKEN_ITEM = "vswitchctl.key";
 export class ApiError extends Error {
   constructor(
     readonly status: number,
-    detail: string,
+    readonly detail: string,
     remedy = "",
     readonly findings: Record<string, unknown>[] = [],
   ) {

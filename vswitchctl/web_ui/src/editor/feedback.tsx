@@ -21,9 +21,9 @@ export function useTask() {
 
 /** Return the message of an error, with one more line for each error in a refused topology. */
 export function describeError(error: unknown): string {
-  const message = messageOf(error);
-  const details = error instanceof ApiError ? error.findings.map((finding) => String(finding.message)) : [];
-  return [message, ...details.filter((detail) => !message.includes(detail))].join("\n");
+  if (!(error instanceof ApiError)) return messageOf(error);
+  const findings = error.findings.map(({ message }) => message).filter((message) => message !== error.detail);
+  return [error.message, ...findings].join("\n");
 }
 
 export function Failure({ error }: { error: unknown }) {

@@ -256,9 +256,7 @@ function deviceEntry({ action, kind, name, host, reason }: Schemas["ChangeView"]
   );
 }
 
-/** Join kinds of traffic such as "tcp 80 (IPv4)". The IP version is omitted if both versions are present. */
 function trafficOfLine(line: Schemas["ImpactLine"]): Traffic {
-  const versionsByName = Map.groupBy(line.traffic, (kind) => kind.split(" (IPv")[0]);
-  const names = [...versionsByName].map(([name, versions]) => (versions.length > 1 ? name : versions[0]));
-  return { ...line, traffic: names.join(", ") };
+  // Allowance for 0.11.0: it sends no summary.
+  return { ...line, traffic: line.summary || line.traffic.join(", ") };
 }

@@ -7,13 +7,11 @@ import type { TrafficRow } from "./history";
 
 const PROTOCOLS = new Set(["tcp", "udp", "sctp", "icmp", "icmpv6"]);
 
-/** The ACLs also block packets that no new rule would allow, such as those of an invalid connection. */
-const NO_RULE_MATCHES = /\bno (in|out)bound rule\b/;
-
 export function blockedInRow(row: TrafficRow): BlockedPacket | undefined {
   const { verdict, direction, acl, rule } = row;
   if (!["blocked", "rejected"].includes(verdict) || !direction || !row.interface) return;
-  if (!rule && !NO_RULE_MATCHES.test(row.reason)) return;
+  // The ACLs also block packets that no new rule would allow, such as those of an invalid connection.
+  if (!rule && !row.unmatched) return;
   const peer = direction === "in" ? "source" : "to";
   return {
     interface: row.interface,
@@ -42,13 +40,13 @@ function translatedHeaders({ packet, stages }: Schemas["Way"], port: string) {
 
 export function blockedInTrace({ forth, source, to }: Trace, query: PathQuery): BlockedPacket | undefined {
   const stage = forth.stages.find(({ stops }) => stops);
-  if (!stage?.kind.endsWith("-acl") || (!stage.rule && !NO_RULE_MATCHES.test(stage.text))) return;
+  if (!stage?.interface || (!stage.rule && !stage.unmatched)) return;
   const isInbound = stage.kind === "inbound-acl";
   const headers = translatedHeaders(forth, query.port);
   // The entity of the stage is the deciding ACL, or the interface if no rule matches.
   const name = stage.entity.split("/").slice(2).join("/");
   return {
-    interface: stage.rule ? (/ on (\S+)$/.exec(stage.text)?.[1] ?? "") : name,
+    interface: stage.interface,
     direction: isInbound ? "in" : "out",
     acl: stage.rule ? name : "",
     rule: stage.rule,

@@ -70,13 +70,10 @@ function isOutdated(row: TrafficRow): boolean {
   );
 }
 
-function ruleOf({ acl, rule, direction, reason }: TrafficRow): string {
+function ruleOf({ acl, rule, direction, reason, brief }: TrafficRow): string {
   if (rule) return `${acl} rule ${rule}${direction === "out" ? " (outbound)" : ""}`;
   // The other columns already show the verdict, the interface and the line.
-  return reason
-    .replace(/^(blocked by the ACLs of|dropped on bridge) \S+: /, "")
-    .replace(/^dropped by port security: endpoint \S+/, "port security: the source")
-    .replace(/ \([^()]*:\d+\)$/, "");
+  return brief || reason;
 }
 
 function RowButtons(row: TrafficRow) {
