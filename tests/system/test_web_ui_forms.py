@@ -214,6 +214,10 @@ def test_a_floating_ip_is_added_changed_and_deleted(open_office: OpenOffice) -> 
     page = office.page
     show(page, "routers/nat")
     button(page, "Add floating IP").click()
+    for address in ("198.51.100", "224.0.0.1"):
+        fill_form(page, {"Outside address": address, "Target": "web1"})
+        button(page, "Preview the changes").click()
+        expect(field(page, "Outside address")).to_have_accessible_description(re.compile(address))
     fill_form(page, {"Outside address": "198.51.100.11", "Target": "nobody"})
     button(page, "Preview the changes").click()
     expect(field(page, "Target")).to_have_accessible_description(re.compile("nobody"))

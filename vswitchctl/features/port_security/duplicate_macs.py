@@ -93,7 +93,8 @@ def find_faults(duplicates: Iterable[DuplicateMac], others: Iterable[Fault]) -> 
     """
     reported = {fault.concern for fault in others if fault.check == CHECK}
     for duplicate in duplicates:
-        if concerning("mac", duplicate.seen.mac) not in reported:
+        concern = concerning("mac", duplicate.seen.mac)
+        if concern not in reported:
             yield Fault(
                 area="switch",
                 check=CHECK,
@@ -103,6 +104,7 @@ def find_faults(duplicates: Iterable[DuplicateMac], others: Iterable[Fault]) -> 
                 topology=duplicate.seen.topology,
                 entity=Section.INTERFACES.id(duplicate.end),
                 source=duplicate.source,
+                concern=concern,
             )
 
 

@@ -131,6 +131,10 @@ class ChangedPairs(View):
         ),
     )
     later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
+    all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")
+    any_address: bool = Field(
+        False, description="True if further addresses than the named ones may be affected."
+    )
 
 
 class TrafficChange(ChangedPairs):
@@ -140,10 +144,6 @@ class TrafficChange(ChangedPairs):
         description=(
             "The protocols and ports of the traffic, such as 'tcp 80,443' or 'all traffic except udp 53'."
         )
-    )
-    all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")
-    any_address: bool = Field(
-        False, description="True if further addresses than the named ones may be affected."
     )
 
 

@@ -37,12 +37,10 @@ class ProblemView(View):
         None, description="The 'file:line' that declares the affected topology object, if known."
     )
     consequences: tuple[str, ...] = Field((), description="The other faults that result from the same cause.")
-    explains: tuple[str, ...] = Field(
-        (), description="The identifiers of the causes that follow from this one."
-    )
-    conditions: tuple[str, ...] = Field(
-        (), description="Codes and names that change when the nature of the problem does."
-    )
+    explains: tuple[str, ...] = Field((), exclude=True)
+    """The causes that follow from this one. Only the daemon's own log needs this field and the next."""
+    conditions: tuple[str, ...] = Field((), exclude=True)
+    """Codes and names that change when the nature of the problem does."""
     endpoints: int = Field(
         0, description="The number of endpoints that depend on the faulty parts, and so may be affected."
     )

@@ -33,6 +33,7 @@ export const allChecks = computed(() => {
       host,
       name: host,
       health: severity,
+      condition: "",
       blocks: [],
       explained_by: [],
       networks: [],

@@ -109,6 +109,7 @@ function silentHostFaults(response: Response): HealthCheck[] {
       name: host,
       health: "down",
       cause: `host:${host}`,
+      condition: "",
       topology: "",
       entity: "",
       source: null,
