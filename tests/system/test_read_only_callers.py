@@ -176,6 +176,27 @@ def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
         assert "ro-red" in replies[path].text, path
 
 
+def test_a_tenant_reads_its_objects_that_are_named_like_foreign_ones(stack, client, tmp_path) -> None:
+    text = TOPOLOGY.replace(
+        "{eth0: {network: web, ip: auto, acls: web", "{wan-out: {network: web, ip: auto, acls: transit"
+    )
+    text = text.replace("web: [{direction: in,", "transit: [{direction: out, action: allow}, {direction: in,")
+    file = tmp_path / "clashing.yaml"
+    file.write_text(text)
+    stack.apply(file)
+    with client("--tenant", "red") as tenant:
+        (interface,) = tenant.get("/interfaces").json()
+        words = " ".join(flow["words"] for flow in tenant.get("/flows").json())
+        trace = tenant.post("/trace", json={"source": "ro-red", "to": "198.51.100.1"})
+    assert (interface["name"], interface["acls"]) == ("ro-red:wan-out", ["transit"])
+    assert trace.json()["delivered"]
+    assert "198.51.100.11" in trace.json()["sentence"]
+    for reply in (words, trace.text):
+        assert "ro-red:wan-out" in reply
+        assert re.search("ACLs? transit", reply)
+        assert not re.findall("network transit|(?<!ro-red:)wan-out", reply)
+
+
 @pytest.mark.usefixtures("default_route")
 def test_a_tenant_cannot_trace_through_the_exit_host_into_a_foreign_router(stack, client, tmp_path) -> None:
     file = tmp_path / "behind.yaml"
@@ -210,6 +231,7 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
                 assert not quote_foreign(reply.text), path
         assert re.search(FOREIGN, root.get("/flows?tenant=red").text)
         own_flows = tenant.get("/flows").text
+        assert not re.findall(r"blue|transit|wan-out|network lan", own_flows)
         for own in ("192.0.2.0/25", "nat(src=198.51.100.10", "10.1.0.0/24", "fd00:1::/64", "10.3.0.0/24"):
             assert own in own_flows
 
@@ -228,6 +250,7 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
             ("ro-red", "10.77.1.9", 22, False),
             ("ro-red", "203.0.113.10", 80, False),
             ("ro-db", "10.77.0.99", 80, False),
+            ("ro-db", "10.77.0.2", 80, False),
             ("ro-db", "192.0.2.200", 80, True),
         ):
             reply = tenant.post("/trace", json={"source": source, "to": to, "protocol": "tcp", "port": port})
@@ -235,6 +258,7 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
             assert (reply.json()["forth"]["verdict"] == "delivered") == is_delivered, reply.json()["sentence"]
             assert not quote_foreign(reply.text.replace(to, "")), to
             assert "address of the exit host" not in reply.text
+            assert not re.findall(r"blue|transit|wan-out|network lan", reply.text), to
 
 
 def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):

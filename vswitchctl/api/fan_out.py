@@ -189,15 +189,18 @@ class Elsewhere(Generic[V]):
                 # The host list could not be read from the database, so return only this host's items.
                 self._host_list_error = error
 
-    def with_own(self, read_local: Callable[[], Sequence[V]]) -> tuple[list[V], Missing]:
+    def with_own(
+        self, read_local: Callable[[], Sequence[V]], restrict: Callable[[list[V]], Sequence[V]] = list
+    ) -> tuple[list[V], Missing]:
         """Return the merged list items of all hosts, and the error of each host that failed.
 
-        `read_local` reads the local host's items. Raise an error if the request is invalid or if
-        all hosts fail.
+        `read_local` reads the local host's items, and `restrict` filters those of another host. Raise an
+        error if the request is invalid or if all hosts fail.
         """
         parts = {self._peers.host: outcome(lambda: located(read_local(), self._peers.host))}
         for host, reply in self._replies.items():
-            parts[host] = outcome(partial(parsed, reply, self._view))
+            part = outcome(partial(parsed, reply, self._view))
+            parts[host] = restrict(part) if isinstance(part, list) else part
         views_by_host, missing = settled(parts, self._peers.host)
         views = [view for part in views_by_host.values() for view in part]
         replying_hosts = len(parts) - len(missing)

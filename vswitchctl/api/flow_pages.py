@@ -99,7 +99,9 @@ class _FlowFanOut:
     def _read_all_hosts(self) -> tuple[dict[str, Flows], Missing]:
         """Return the flows of each host that replied, and the error of each host that failed."""
         replies = self._query_peers()
-        flows_or_errors = {host: outcome(partial(_parse_reply, reply)) for host, reply in replies.items()}
+        flows_or_errors = {
+            host: outcome(partial(self._parse_reply, host, reply)) for host, reply in replies.items()
+        }
         # Pages follow the order of the host names, so skip this host if the cursor has passed it.
         if self._after is None or self._after.host <= self._peers.host:
             flows_or_errors[self._peers.host] = outcome(lambda: self._read_local_flows(self._query.limit))
@@ -177,17 +179,21 @@ class _FlowFanOut:
             part = self._read_local_flows(limit)
         else:
             try:
-                part = _parse_reply(self._peers.ask_all(self._request_for(host, limit), [host])[host])
+                replies = self._peers.ask_all(self._request_for(host, limit), [host])
+                part = self._parse_reply(host, replies[host])
             except RetryableError:
                 # The host is unreachable, so return a short page. The request for the next page tries again.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 
-
-def _parse_reply(reply: Future[Reply]) -> Flows:
-    """Wait for another host's reply, and return the flows in the reply."""
-    response = reply.result()
-    return Flows(map(FlowView.model_validate_json, response.lines()), response.cursor)
+    def _parse_reply(self, host: str, reply: Future[Reply]) -> Flows:
+        """Wait for another host's reply, and return the flows in the reply."""
+        response = reply.result()
+        views: Iterator[FlowView] = map(FlowView.model_validate_json, response.lines())
+        # Allowance for 0.11.0: its words can name the networks and the ports of other tenants.
+        if self._question.tenant and self._peers.known()[host].version.startswith("0.11."):
+            views = (view.model_copy(update={"words": f"{view.match} → {view.actions}"}) for view in views)
+        return Flows(views, response.cursor)
 
 
 def cursor_of(host: str, place: FlowPlace | None) -> str:

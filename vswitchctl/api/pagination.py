@@ -219,10 +219,12 @@ def _merge_and_reply(
     """Merge the lists of all hosts into one reply. `values` holds the arguments for `_list_parameters`."""
     request: Request = values["list_request"]
     filter_values = {name: values[f"list_{name}"] for name in filters}
-    views, unreachable_hosts = remote_lists.with_own(read_local)
+    tenant: TenantScope | None = values["list_tenant_scope"]
+    # Allowance for 0.11.0: such a host leaves the operator's sentences in its reply for a tenant.
+    views, unreachable_hosts = remote_lists.with_own(read_local, tenant.views if tenant else list)
     response = _build_list_reply(
         request=request,
-        tenant=values["list_tenant_scope"],
+        tenant=tenant,
         page=values["list_page"],
         filters={name: value for name, value in filter_values.items() if value is not None},
         view=view,

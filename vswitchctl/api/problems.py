@@ -16,6 +16,7 @@ from starlette.exceptions import HTTPException
 
 from vswitchctl.api.roles import Call
 from vswitchctl.api.route_inputs import Place
+from vswitchctl.api.tenant_views import HIDDEN_FAULT
 from vswitchctl.errors import (
     Conflict,
     Forbidden,
@@ -23,12 +24,13 @@ from vswitchctl.errors import (
     NotFound,
     Outdated,
     RetryableError,
+    Unreachable,
     UserError,
     VswitchctlError,
 )
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE, Problem
 from vswitchctl.model.views.operations import OperationView
-from vswitchctl.model.views.tokens import Caller
+from vswitchctl.model.views.tokens import CALLER, Caller
 from vswitchctl.runtime.plurals import counted
 
 URN = "urn:vswitchctl:problem:"
@@ -66,6 +68,9 @@ def problem_response(problem: Problem, headers: dict[str, str] | None = None) ->
 
 def problem_of(error: VswitchctlError) -> Problem:
     """Convert an error into a problem document. The error's class determines the status and type."""
+    caller = CALLER.get()
+    if caller and caller.tenant and isinstance(error, Unreachable):  # It has the addresses of servers.
+        error = Unreachable(HIDDEN_FAULT.reason, HIDDEN_FAULT.remedy)
     status, kind = next((status, kind) for cls, status, kind in _KINDS if isinstance(error, cls))
     if isinstance(error, InvalidTopology):
         errors = counted(len(error.findings), "error")

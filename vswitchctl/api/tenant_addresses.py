@@ -1,6 +1,6 @@
 """Keep the addresses of the hosts and of other tenants out of the replies to a tenant.
 
-A tenant's objects are compiled from the whole site, so their flows and faults can contain any address. A
+A tenant's objects are compiled from the whole site, so their flows can contain any address. A
 tenant may read the addresses that lie in its own networks or are written in its own objects, and no others.
 """
 
@@ -25,8 +25,6 @@ from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.tenants import MAX_CACHED_TENANTS, TenantPart, extract_tenant_part
 from vswitchctl.topology.queries.vm_references import peer_ends
 
-HIDDEN: Final = "(hidden)"
-
 _IPV4 = r"(?<!userdata=)\d{1,3}(?:\.\d{1,3}){3}(?!\.?\w)"
 _IPV6 = r"(?:[0-9a-f]{0,4}:){2,7}(?:[0-9a-f]{1,4}|(?<=::))(?!\w)"
 _ADDRESS: Final = re.compile(rf"(?<![\w.])(?:{_IPV4}|{_IPV6})(?:/\d+(?!\w|[.:]\w))?", re.IGNORECASE)
@@ -47,20 +45,22 @@ class KnownAddresses:
     - `ranges` are known with all of their parts, and `written` only as they stand.
     - `foreign_rules` has the entity and the number of each own ACL rule whose peers depend on other tenants.
     - `mixed_routers` has the entities of the own routers that have a network of another tenant.
+    - `shared_nat` has the entities of the routers with a port forward or a floating IP of another tenant.
     """
 
     ranges: frozenset[AnyNetwork] = frozenset(map(ip_network, LOCAL_RANGES))
     written: frozenset[AnyNetwork] = _EVERYTHING
     foreign_rules: frozenset[tuple[str, int]] = frozenset()
     mixed_routers: frozenset[str] = frozenset()
+    shared_nat: frozenset[str] = frozenset()
 
     def including(self, text: str) -> KnownAddresses:
         """Return a copy that also knows the addresses in a text."""
         return replace(self, written=self.written.union(_find_prefixes(text)))
 
-    def conceal(self, text: str) -> str:
-        """Return a text in which each unknown address is replaced."""
-        return _ADDRESS.sub(lambda found: HIDDEN if self._is_unknown(found[0]) else found[0], text)
+    def covers(self, text: str) -> bool:
+        """Check whether all addresses are known in a text that has the syntax of Open vSwitch."""
+        return not any(map(self._is_unknown, _ADDRESS.findall(text)))
 
     def _is_unknown(self, text: str) -> bool:
         try:
@@ -86,7 +86,7 @@ class KnownAddresses:
         text = f"{flow.match} {actions}"
         if entity in self.mixed_routers and _ADDRESS_REGISTER.search(text):
             return False
-        return not any(map(self._is_unknown, _ADDRESS.findall(text)))
+        return self.covers(text)
 
 
 @derived(*ALL_SECTIONS, versions=1, variants=MAX_CACHED_TENANTS)
@@ -101,6 +101,7 @@ def find_known_addresses(topology: Topology, tenant: str) -> KnownAddresses:
         written=common.including(document.model_dump_json()).written,
         foreign_rules=frozenset(_list_foreign_rules(topology, owned)),
         mixed_routers=frozenset(_list_mixed_routers(topology, document.routers, document.networks)),
+        shared_nat=frozenset(_list_shared_nat(topology, document)),
     )
 
 
@@ -149,4 +150,11 @@ def _list_mixed_routers(topology: Topology, routers: Collection[str], own: Colle
     for name in routers:
         router = topology.routers[name]
         if any(network and network not in own for network in (*router.networks, router.outside)):
+            yield Section.ROUTERS.id(name)
+
+
+def _list_shared_nat(topology: Topology, document: Topology) -> Iterator[str]:
+    for name, router in topology.routers.items():
+        own = document.routers.get(name)
+        if own is None or (own.floating, own.forwards) != (router.floating, router.forwards):
             yield Section.ROUTERS.id(name)

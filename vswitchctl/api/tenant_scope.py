@@ -11,54 +11,39 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import fields, replace
 from functools import cache
-from ipaddress import ip_address
 from itertools import islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_addresses import KnownAddresses, find_known_addresses
+from vswitchctl.api.tenant_fields import V, build_visible
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
-from vswitchctl.api.tenant_redaction import conceal_in_messages, conceal_in_trace, redact
-from vswitchctl.api.tenant_views import own_nat_fields
+from vswitchctl.api.tenant_traces import TenantTrace
+from vswitchctl.api.tenant_views import build_own_view
 from vswitchctl.diagnostics.tracing.dns_names import as_dns_name
-from vswitchctl.diagnostics.tracing.site_faults import HostDown
-from vswitchctl.errors import Forbidden, NotFound, Unreachable
-from vswitchctl.features.routing.views import router_views
-from vswitchctl.model.document.device_names import service_end
+from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.errors import Forbidden, NotFound, UserError
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.acls import AclLogLine
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.connections import ConnectionQuery, MacQuery
-from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import TenantView, TopologyView
 from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.topology import TopologyDetail
-from vswitchctl.model.views.trace import FaultView, TraceRequest, TraceView, Way
+from vswitchctl.model.views.trace import TraceRequest, TraceView, Way
 from vswitchctl.model.views.vms import VmView
+from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.tenants import TenantPart, extract_tenant_part
 
-HIDDEN_FAULT = FaultView(
-    reason="there is a fault in the network infrastructure that the tenants share",
-    remedy="Ask an admin to run: vswitchctl status",
-)
-"""The generic message that a tenant sees for a fault in the shared network infrastructure.
-
-The real message could reveal details of the underlay network or of other tenants.
-"""
-
 SHARED_ENTITY_PREFIXES = ("nodes/", "links/")
-"""The ID prefixes of shared objects that every tenant may see in a packet trace.
-
-The shared objects are the bridges and the links between them, which carry the traffic of all tenants.
-"""
-
+"""A tenant may trace a packet through the flows of these objects, whoever owns them."""
 
 ALLOWED_FLOW_FILTERS = frozenset(
     (
@@ -113,8 +98,6 @@ ENTITY_FILTERS = {
 }
 """The query filters in which a tenant may name only its own objects, such as `?network=web`."""
 
-V = TypeVar("V", bound=View)
-
 
 class TenantScope:
     """Gives one tenant access to this host's data, while hiding the objects of other tenants."""
@@ -156,37 +139,28 @@ class TenantScope:
         return find_known_addresses(self._host.inventory.document(topology), self._tenant.name)
 
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
-        """Filter a list down to the tenant's objects, and remove any mention of other tenants' objects."""
-        return self._views(views, self._owned_by_topology())
-
-    def _views(self, views: Iterable[V], ownership: Mapping[str, TenantPart]) -> tuple[V, ...]:
+        """Return the tenant's views of those objects in a list that it owns."""
+        ownership = self._owned_by_topology()
         current_tenant_id = cache(self._tenant_id)
-        known_in = cache(self._known_in)
-        visible_views = []
-        for view in views:
-            topology = getattr(view, "topology", "")
-            if topology not in ownership or not _is_own(view, ownership[topology], self._tenant.name):
-                continue
+
+        def build(view: Any) -> Any:
+            if isinstance(view, VmView):  # A VM can have NICs of several tenants.
+                nics = tuple(filter(None, map(build, view.nics)))
+                problem = view.problem if len(nics) == len(view.nics) else ""
+                return build_visible(view, nics=nics, problem=problem) if nics else None
+            owned = ownership.get(getattr(view, "topology", ""))
+            if owned is None or not _is_own(view, owned, self._tenant.name):
+                return None
             # Hide the records of a deleted tenant that had the same name.
             recorded_id = getattr(view, "tenant_id", "")
-            if not recorded_id or recorded_id == current_tenant_id(topology):
-                own_view = _without_foreign_names(view, ownership[topology])
-                visible_views.append(conceal_in_messages(own_view, known_in(topology)))
-        return tuple(visible_views)
+            if recorded_id and recorded_id != current_tenant_id(view.topology):
+                return None
+            return build_own_view(view, owned)
+
+        return tuple(filter(None, map(build, views)))
 
     def _tenant_id(self, topology: str) -> str | None:
         return self._host.inventory.stored(topology).tenant_ids.get(self._tenant.name)
-
-    def reduced(self, views: Iterable[V], reduce: Callable[[V, TenantPart], V | None]) -> tuple[V, ...]:
-        """Filter a list down to the tenant's objects, and pass each object through `reduce`.
-
-        `reduce` must return the object without data about other tenants, or None to omit the object.
-        """
-        ownership = self._owned_by_topology()
-        own_views = self._views(views, ownership)
-        # `View` does not declare `topology`, but `_views` keeps only the views that have this field.
-        results = (reduce(view, ownership[vars(view)["topology"]]) for view in own_views)
-        return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
         """Return the arguments of a list request, restricted to the tenant's own objects.
@@ -215,13 +189,13 @@ class TenantScope:
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         owned = self._owned_in(name)
         detail = self._host.inventory.topology(name, everywhere=everywhere)
-        return _tenant_detail(detail, owned, self._known_in(name), self.tenants(everywhere=everywhere))
+        return _tenant_detail(detail, owned, self.tenants(everywhere=everywhere))
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         ownership = self._owned_by_topology()
         tenants = self.tenants(everywhere=everywhere)
         return tuple(
-            _tenant_detail(detail, ownership[detail.view.name], self._known_in(detail.view.name), tenants)
+            _tenant_detail(detail, ownership[detail.view.name], tenants)
             for detail in self._host.inventory.details(everywhere=everywhere)
             if detail.view.name in ownership
         )
@@ -235,19 +209,6 @@ class TenantScope:
         stored = self._host.inventory.stored(topology)
         sources = {entity: text for entity, text in stored.sources.items() if entity in owned.entities}
         return Stored(owned.document, stored.generation, tags={}, sources=sources, places=stored.places)
-
-    def routers(self, *, everywhere: bool = False) -> tuple[RouterView, ...]:
-        """Return the tenant's routers, each with only the networks and gateways that the tenant owns."""
-        routers = []
-        for view in self.views(self._host.inventory.list_with_status(router_views, everywhere=everywhere)):
-            owned = self._owned_in(view.topology)
-            networks = owned.of("networks", view.networks)
-            gateways: list[str] = []
-            for name in networks:
-                gateways += map(str, owned.document.networks[name].gateway)
-            visible = {"networks": networks, "gateways": tuple(gateways), "connects": ()}
-            routers.append(view.model_copy(update={**visible, **own_nat_fields(view, owned)}))
-        return tuple(routers)
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         return self.views(self._host.inventory.tenants(everywhere=everywhere))
@@ -265,18 +226,6 @@ class TenantScope:
                 return own_lines
             after = lines[-1].number
 
-    def vms(self) -> tuple[VmView, ...]:
-        """Return the VMs that have a NIC of the tenant. Each VM lists only the tenant's NICs."""
-        vms = []
-        for view in self._host.vms.vms():
-            nics = self.views(view.nics)
-            if nics:
-                owns_all = len(nics) == len(view.nics)
-                vms.append(
-                    view.model_copy(update={"nics": nics, "problem": view.problem if owns_all else ""})
-                )
-        return tuple(vms)
-
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
         """Return the tenant's OpenFlow flows. Reject a query that names another tenant's object."""
         ownership = self._owned_by_topology()
@@ -290,8 +239,8 @@ class TenantScope:
                 views = self._host.flows.flows(own_query, among=self._list_flow_places(own_query, ownership))
         except NotFound as error:
             raise NotFound("the query names an object that does not exist for this tenant") from error
-        foreign = _foreign_names(ownership)
-        return islice((redact(view, foreign) for view in self._readable(views, ownership)), query.limit)
+        readable = islice(self._readable(views, ownership), query.limit)
+        return (build_visible(view).at(view.place[-1]) for view in readable)
 
     def _readable(self, views: Iterable[FlowView], ownership: Mapping[str, TenantPart]) -> Iterator[FlowView]:
         entities = _qualified_entities(ownership)
@@ -355,17 +304,21 @@ class TenantScope:
                 "a destination"
             )
         source = own_endpoint(ownership, request.source)
-        to = request.to if _is_address(request.to) else self._own_destination(ownership, request.to)
+        topology, _, _ = source.partition("/")
+        known = self._known_in(topology)
+        address = address_of(request.to)
+        to = address or self._own_destination(ownership, request.to)
         try:
             view = self._host.traces.trace(request.model_copy(update={"source": source, "to": to}))
-        except HostDown as error:
-            raise Unreachable(HIDDEN_FAULT.reason, HIDDEN_FAULT.remedy) from error
+        except UserError as error:
+            router = address and outer_owner(self._host.inventory.document(topology), address)
+            if router and Section.ROUTERS.id(router) in known.shared_nat:  # The error may name the target.
+                raise self._foreign_path_error((), ownership) from error
+            raise
         paths = [path for path in (view.forth, view.back) if path is not None]
-        if not all(self._may_see_path(path, ownership) for path in paths):
+        if not all(self._may_see_path(path, ownership, topology) for path in paths):
             raise self._foreign_path_error(paths, ownership)
-        topology, _, _ = source.partition("/")
-        view = conceal_in_trace(self._without_foreign_fault(view), self._known_in(topology))
-        return redact(view, _foreign_names(ownership))
+        return TenantTrace(view, ownership[topology], known).build(request.to)
 
     def _check_trace_fields(self, request: TraceRequest) -> None:
         """Raise Forbidden if the request sets a field that a tenant must leave at its default."""
@@ -389,19 +342,6 @@ class TenantScope:
             if name:
                 return f"{name}."
             raise
-
-    def _without_foreign_fault(self, view: TraceView) -> TraceView:
-        """Hide the cause of a traced packet's loss, unless the tenant owns the faulty component."""
-        for direction, path in (("forth", view.forth), ("back", view.back)):
-            if path is None or path.fault is None:
-                continue
-            owns_faulty_component = bool(self.views([path.fault]))
-            if not owns_faulty_component:
-                sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
-                hidden = path.model_copy(update={"sentence": sentence, "fault": HIDDEN_FAULT})
-                summary = view.sentence.replace(path.sentence, sentence)
-                return view.model_copy(update={direction: hidden, "sentence": summary})
-        return view
 
     def _foreign_path_error(self, paths: Iterable[Way], ownership: dict[str, TenantPart]) -> Forbidden:
         """Return the error for a packet trace that passes through objects that the tenant does not own.
@@ -432,21 +372,17 @@ class TenantScope:
             ),
         )
 
-    def _may_see_path(self, path: Way, ownership: dict[str, TenantPart]) -> bool:
+    def _may_see_path(self, path: Way, ownership: dict[str, TenantPart], topology: str) -> bool:
         """Return whether a traced path has only the tenant's objects, bridges, links and uplinks."""
         entities = _qualified_entities(ownership)
-        visible_ends: set[str] = set()
-        for topology, owned in ownership.items():
-            visible_ends.update(owned.ends, owned.document.nodes)
-            visible_ends.update(service_end(network) for network in owned.document.networks)
-            nodes = self._host.inventory.document(topology).nodes
-            visible_ends.update(name for name, node in nodes.items() if isinstance(node, Uplink))
+        nodes = self._host.inventory.document(topology).nodes
+        ends = [end for end in path.reached if not isinstance(nodes.get(end), Uplink)]
 
         def may_see(entity: str) -> bool:
             return entity in entities or split_entity(entity).name.startswith(SHARED_ENTITY_PREFIXES)
 
         hops_visible = all(may_see(hop.entity) for hop in path.hops if hop.entity)
-        return hops_visible and visible_ends.issuperset(path.reached)
+        return hops_visible and all(map(ownership[topology].has_end, ends))
 
 
 def _shared_acls(ownership: Mapping[str, TenantPart]) -> dict[str, str]:
@@ -484,44 +420,27 @@ def _is_own(view: View, owned: TenantPart, tenant: str) -> bool:
     return view.owner.format_map(vars(view)) in owned.entities
 
 
-def _without_foreign_names(view: V, owned: TenantPart) -> V:
-    """Return `view` with the names of other tenants' objects removed."""
-    # `own_names` lists the fields, such as `acls`, that hold names from the topology section of that name.
-    visible = {section: owned.of(section, getattr(view, section)) for section in view.own_names}
-    return redact(view.model_copy(update=visible) if visible else view, owned.foreign_names)
-
-
-def _foreign_names(ownership: Mapping[str, TenantPart]) -> frozenset[str]:
-    return frozenset(name for owned in ownership.values() for name in owned.foreign_names)
-
-
 def _tenant_summary(view: TopologyView, owned: TenantPart, tenant: TenantView | None) -> TopologyView:
     """Return a summary of a topology that covers only one tenant's objects.
 
     The overall status message is left out, because it could mention objects of other tenants.
     """
     document = owned.document
-    status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {"reason": ""}
+    status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {}
     counts = {"nodes": len(document.nodes), "networks": len(document.networks), "links": len(document.links)}
-    return view.model_copy(update={"description": "", **counts, **status})
+    return build_visible(view, **counts, **status)
 
 
 def _tenant_detail(
-    detail: TopologyDetail, owned: TenantPart, known: KnownAddresses, tenants: Iterable[TenantView]
+    detail: TopologyDetail, owned: TenantPart, tenants: Iterable[TenantView]
 ) -> TopologyDetail:
     tenant = next((view for view in tenants if view.topology == detail.view.name), None)
-    statuses = (status for status in detail.entities if status.entity in owned.entities)
+    statuses = (
+        build_own_view(status, owned) for status in detail.entities if status.entity in owned.entities
+    )
     return TopologyDetail(
         view=_tenant_summary(detail.view, owned, tenant),
         document=owned.document,
         tags={net: tag for net, tag in detail.tags.items() if net in owned.document.networks},
-        entities=tuple(conceal_in_messages(status, known) for status in statuses),
+        entities=tuple(filter(None, statuses)),
     )
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True

@@ -1,52 +1,114 @@
-"""Hide other tenants' objects in the API lists that a tenant receives.
+"""Build the view that a tenant gets of one of its objects.
 
-Each function returns a redacted list item, or None to omit the item.
+A host writes its sentences for the operator, so the other fields decide whether a tenant may read one.
 """
 
 from __future__ import annotations
 
+from typing import Any, Final
+
+from vswitchctl.api.tenant_fields import V, build_visible
+from vswitchctl.model.entity_id import Section, split_entity
+from vswitchctl.model.topology import Vm
+from vswitchctl.model.views.common import Status, View
+from vswitchctl.model.views.connections import ConnectionView, MacView
 from vswitchctl.model.views.entities import RouterView
+from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.objects import AddressView, InterfaceView, NatView, NodeView, RouteView
-from vswitchctl.topology.queries.tenants import TenantPart
+from vswitchctl.model.views.trace import FaultView
+from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart
+
+HIDDEN_FAULT: Final = FaultView(
+    reason="there is a fault in the network infrastructure that the tenants share",
+    remedy="Ask an admin to run: vswitchctl status",
+)
+
+_OWN_PARTS: Final = frozenset(
+    {"address-range", "dhcp", "forward-target", "mirror", "nat", "switch", "vm-interface", "vm-name"}
+)
+"""The checks of these kinds write only about the object that they report on."""
+
+_SHARED_FAULTS: Final = {
+    "next-hop": "host {host} gets no reply from next hop {name}",
+    "exit": "host {host} does not pass all traffic between the router and the outside",
+}
 
 
-def own_node(view: NodeView, owned: TenantPart) -> NodeView:
-    interfaces = getattr(owned.document.nodes[view.name], "interfaces", {}).values()
-    own_addresses = tuple(address for interface in interfaces for address in interface.ip)
-    return view.model_copy(update={"addresses": own_addresses})
-
-
-def own_interface(view: InterfaceView, owned: TenantPart) -> InterfaceView | None:
-    return view if view.name in owned.ends else None
-
-
-def own_route(view: RouteView, owned: TenantPart) -> RouteView | None:
-    if view.network in owned.document.networks:
-        return view
-    return view.model_copy(update={"network": ""}) if view.kind == "static" else None
-
-
-def own_translation(view: NatView, owned: TenantPart) -> NatView | None:
-    if view.target and not owned.has_target(view.target):
+def build_own_view(view: V, owned: TenantPart) -> V | None:
+    """Return the tenant's view, or None if the object is partly another tenant's."""
+    if _is_partly_foreign(view, owned):
         return None
-    outside = view.outside if view.outside in owned.document.networks else ""
-    return view.model_copy(update={"outside": outside, "networks": owned.of("networks", view.networks)})
+    given = _derive_fields(view, owned)
+    for section in view.own_names:
+        given[section] = owned.of(section, getattr(view, section))
+    fields = vars(view)
+    if fields.get("status") and fields["reason"]:
+        is_readable = _may_read_reason(fields["status"], fields.get("entity", ""), owned)
+        given["reason"] = fields["reason"] if is_readable else "ask an admin, who can read the host's reason"
+    return build_visible(view, **given)
 
 
-def own_address(view: AddressView, owned: TenantPart) -> AddressView | None:
-    if view.network not in owned.document.networks:
-        return None
-    if view.kind == "gateway" and view.holder not in owned.document.routers:
-        return view.model_copy(update={"holder": ""})
-    return view
+def _may_read_reason(status: Status, entity: str, owned: TenantPart) -> bool:
+    """Rule out the errors of a host, which can quote anything. Those of a VM are about its own NICs."""
+    if status is Status.FAILED:
+        is_endpoint = Section.NODES.has(entity) or Section.INTERFACES.has(entity)
+        return is_endpoint and isinstance(owned.document.nodes.get(split_entity(entity).node), Vm)
+    return status is not Status.STALE and not Section.ROUTERS.has(entity)
 
 
-def own_nat_fields(view: RouterView, owned: TenantPart) -> dict[str, object]:
-    """Return the NAT settings of a router that a tenant may see, such as its own floating IPs."""
-    return {
-        "outside": view.outside if view.outside in owned.document.networks else "",
-        "floating": {address: text for address, text in view.floating.items() if owned.has_target(text)},
-        "forwards": tuple(
-            forward for forward in view.forwards if all(owned.has_target(text) for text in forward.to)
-        ),
-    }
+def _is_partly_foreign(view: View, owned: TenantPart) -> bool:
+    match view:
+        case InterfaceView() | NodeView() | RouterView():
+            return view.entity not in owned.entities
+        case AddressView() | RouteView(kind="connected"):
+            return view.network not in owned.document.networks
+        case NatView() if view.target:
+            return not owned.has_target(view.target)
+    return False
+
+
+def _derive_fields(view: View, owned: TenantPart) -> dict[str, Any]:
+    """Return the fields of which a tenant sees only a part."""
+    document = owned.document
+    given: dict[str, Any] = {}
+    match view:
+        case NodeView():
+            interfaces = getattr(document.nodes[view.name], "interfaces", {}).values()
+            given = {"addresses": [address for interface in interfaces for address in interface.ip]}
+        case RouterView():
+            router = document.routers[view.name]
+            given = {
+                "networks": router.networks,
+                "gateways": [
+                    address for name in router.networks for address in document.networks[name].gateway
+                ],
+                "outside": router.outside or "",
+                "floating": router.floating,
+                "forwards": router.forwards,
+            }
+        case RouteView() if view.network in document.networks:
+            given = {"network": view.network}
+        case NatView():
+            outside = view.outside if view.outside in document.networks else ""
+            given = {"outside": outside, "networks": owned.of("networks", view.networks)}
+        case AddressView(kind="gateway") if view.holder not in document.routers:
+            given = {"holder": ""}
+        case ConnectionView():
+            given["network"] = view.network if view.network in document.networks else OUTSIDE
+            given["router"] = view.router if view.router in ("", *document.routers) else OUTSIDE
+        case MacView() if not owned.may_name(view.entity):
+            given = {"port": OUTSIDE, "device": "", "entity": "", "source": None}
+        case HealthView() | FaultView():
+            given = _describe_health(view)
+    return given
+
+
+def _describe_health(view: HealthView | FaultView) -> dict[str, Any]:
+    if view.kind in _OWN_PARTS:
+        given = view.model_dump(include={"reason", "remedy", "ports", "cause"})
+        return given | {"blocks": map(build_visible, getattr(view, "blocks", ()))}
+    remedy = HIDDEN_FAULT.remedy if view.remedy else ""
+    if view.kind == "gateway" or not view.reason:  # Only its remedy can name further networks.
+        return {"reason": view.reason, "remedy": remedy}
+    reason = _SHARED_FAULTS.get(view.kind, "the {kind} {name} needs an admin's attention")
+    return {"reason": reason.format_map(vars(view)), "remedy": remedy}

@@ -234,7 +234,9 @@ def test_a_trace_that_meets_others_is_refused(api: ServedTls, red: httpx.Client,
 def test_a_trace_shows_only_faults_of_the_tenants_own_parts(
     api: ServedTls, red: httpx.Client, monkeypatch: pytest.MonkeyPatch, entity: str, is_shown: bool
 ) -> None:
-    fault = FaultView(host="hv9", topology="shared", entity=entity, reason="eno9 is down")
+    fault = FaultView(
+        host="hv9", topology="shared", entity=entity, kind="vm-interface", reason="eno9 is down"
+    )
     sentence = "lost at port eno9 of br-a: eno9 is down"
     view = traced(fault=fault, sentence=sentence).model_copy(update={"sentence": sentence})
     monkeypatch.setitem(api.service.trace_views, "shared/red1:eth0", view)

@@ -11,7 +11,6 @@ from vswitchctl.api.fan_out import EverywhereDep, Peers, peers_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.health import collect_health
-from vswitchctl.api.tenant_views import own_address, own_interface, own_node, own_route, own_translation
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.diagnostics.inventory.endpoints import portgroup_views
 from vswitchctl.features.acl.views import acl_summary_views, group_views
@@ -85,7 +84,7 @@ def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple
     """List the routers with their networks, gateways, routes and status."""
     # The tenant parameter is named `scope` to avoid a clash with the `?tenant=` query filter.
     if scope:
-        return scope.routers(everywhere=everywhere)
+        return scope.views(host.inventory.list_with_status(router_views, everywhere=everywhere))
     return host.inventory.routers(router_views, everywhere=everywhere)
 
 
@@ -160,18 +159,16 @@ def protections(host: HostDep) -> tuple[ProtectionView, ...]:
 
 @router.get("/nodes", tags=["nodes"])
 @access(tenants=True)
-def nodes(host: HostDep, tenant: TenantDep, everywhere: EverywhereDep) -> tuple[NodeView, ...]:
+def nodes(host: HostDep, everywhere: EverywhereDep) -> tuple[NodeView, ...]:
     """List the nodes, including the VMs that joined a network by name."""
-    views = host.inventory.nodes(everywhere=everywhere)
-    return tenant.reduced(views, own_node) if tenant else views
+    return host.inventory.nodes(everywhere=everywhere)
 
 
 @router.get("/interfaces", tags=["nodes"])
 @access(tenants=True)
-def interfaces(host: HostDep, tenant: TenantDep, everywhere: EverywhereDep) -> tuple[InterfaceView, ...]:
+def interfaces(host: HostDep, everywhere: EverywhereDep) -> tuple[InterfaceView, ...]:
     """List the interfaces of namespaces and VMs, with their addresses and their policy."""
-    views = host.inventory.interfaces(everywhere=everywhere)
-    return tenant.reduced(views, own_interface) if tenant else views
+    return host.inventory.interfaces(everywhere=everywhere)
 
 
 @router.get("/portgroups", tags=["networks"])
@@ -190,21 +187,20 @@ def acl_summaries(host: HostDep) -> tuple[AclView, ...]:
 
 @router.get("/routes", tags=["routers"])
 @access(tenants=True)
-def routes(host: HostDep, tenant: TenantDep) -> tuple[RouteView, ...]:
+def routes(host: HostDep) -> tuple[RouteView, ...]:
     """List the connected and the static routes of each router."""
-    views = host.inventory.list_views(route_views)
-    return tenant.reduced(views, own_route) if tenant else views
+    return host.inventory.list_views(route_views)
 
 
 @router.get("/nat", tags=["routers"])
 @access(tenants=True)
-def nat(host: HostDep, tenant: TenantDep, peers: Annotated[Peers, Depends(peers_of)]) -> tuple[NatView, ...]:
+def nat(host: HostDep, peers: Annotated[Peers, Depends(peers_of)]) -> tuple[NatView, ...]:
     """List the source NAT addresses, the floating IPs and the port forwards of each router."""
     views = host.inventory.list_views(nat_views)
     if any(view.check for view in views):
         reports = collect_health(host, peers, find_probing_hosts(host.store.read()), "forward-target")
         views = tuple(add_target_health(views, reports))
-    return tenant.reduced(views, own_translation) if tenant else views
+    return views
 
 
 @router.get("/subnets", tags=["networks"])
@@ -225,6 +221,6 @@ def addresses(host: HostDep, tenant: TenantDep, network: NetworkName = None) -> 
     )
     # Renumber the rows, because gaps in the numbering would reveal other tenants' address counts.
     if tenant:
-        own_views = enumerate(tenant.reduced(views, own_address), 1)
+        own_views = enumerate(tenant.views(views), 1)
         views = tuple(view.model_copy(update={"number": number}) for number, view in own_views)
     return tuple(view for view in views if network in (None, view.network))

@@ -37,7 +37,7 @@ Config = Annotated[
 def vms(host: HostDep, tenant: TenantDep) -> tuple[VmView, ...]:
     """List the VMs with their NICs, including declared VMs that are not yet defined in libvirt."""
     if tenant is not None:
-        return tenant.vms()
+        return tenant.views(host.vms.vms())
     acceptances = host.store.acceptances()
     return tuple(vm_with_acceptances(vm, acceptances) for vm in host.vms.vms())
 

@@ -17,10 +17,12 @@ from vswitchctl.model.state.holders import BridgeNumber, Holder, InstalledHolder
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name
+from vswitchctl.model.views.tokens import CALLER
 from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
+from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart, extract_tenant_part
 from vswitchctl.topology.similar_names import suggest_name
 
 
@@ -56,6 +58,7 @@ class HostNames:
     host: str = ""
     towards: Mapping[PortKey, str] = field(default_factory=dict)
     installed: InstalledHolders | None = None
+    _tenant_names: dict[tuple[str, str], Names] = field(default_factory=dict, init=False, compare=False)
 
     def beside(self, other: HostNames) -> HostNames:
         """Return a copy of these lookup tables with the bridges and ports of a second host added.
@@ -213,17 +216,38 @@ class HostNames:
         }
 
     def of_bridge(self, bridge: str) -> Names:
-        """Return the names for the numeric IDs in a bridge's flows.
+        """Return the names for the numeric IDs in a bridge's flows, as far as the caller may read them.
 
         Raise NotFound if the bridge does not exist.
         """
         topology = self.bridge(bridge).owner.topology
-        return Names(
+        names = Names(
             self._network_names.get(topology, {}),
             self._port_labels.get(bridge, {}),
             self._acl_set_names.get(topology, {}),
             self._router_names.get(topology, {}),
         )
+        caller = CALLER.get()
+        if caller is None or caller.tenant is None:
+            return names
+        key = bridge, caller.tenant.name
+        if key not in self._tenant_names:
+            stored = self.intent.get(topology)
+            owned = stored and extract_tenant_part(stored.topology, caller.tenant.name)
+            self._tenant_names[key] = self._restrict(names, bridge, owned) if owned else Names()
+        return self._tenant_names[key]
+
+    def _restrict(self, names: Names, bridge: str, owned: TenantPart) -> Names:
+        ports = {
+            number: label if owned.may_name(self.port_owners[bridge, number].entity) else OUTSIDE
+            for number, label in names.ports.items()
+        }
+        document = owned.document
+        networks = {
+            tag: name if name in document.networks else OUTSIDE for tag, name in names.networks.items()
+        }
+        routers = {number: name for number, name in names.routers.items() if name in document.routers}
+        return Names(networks, ports, names.sets, routers)
 
     def bridge(self, name: str) -> OvsBridgeSpec:
         """Return the specification of a bridge. Raise NotFound if the bridge does not exist."""

@@ -12,22 +12,25 @@ from dataclasses import dataclass
 from functools import partial
 
 from vswitchctl.model.derived import ALL_SECTIONS, derived
-from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.document.device_names import service_end
+from vswitchctl.model.entity_id import EntityId, Section, entity_id, split_entity
 from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.topology import (
+    Bridge,
     EndpointNode,
     Interface,
     LinuxBridge,
     Node,
     Router,
     Topology,
-    Uplink,
     link_name,
 )
-from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.vm_references import tenant_of
 
 MAX_CACHED_TENANTS = 1024
+
+OUTSIDE = "(outside)"
+"""A tenant reads this name for an uplink, or for an object of another tenant."""
 
 
 @dataclass(frozen=True)
@@ -38,15 +41,25 @@ class TenantPart:
     - `ends` contains the tenant's interfaces as 'node:interface'.
     - `bridges` contains the bridges to which the tenant's nodes are linked.
     - `document` is the topology, reduced to the tenant's objects.
-    - `foreign_names` contains the names of other tenants' outside networks and of their uplinks, which the
-      tenant's own flows and faults mention.
+    - `shared` contains the IDs of the bridges and of the links between them, which carry all tenants.
     """
 
     entities: frozenset[str]
     ends: frozenset[str]
     bridges: frozenset[str]
     document: Topology
-    foreign_names: frozenset[str] = frozenset()
+    shared: frozenset[str]
+
+    def may_name(self, entity: str) -> bool:
+        """Return whether an object, or the object of which it is a part, is the tenant's or shared."""
+        parts = split_entity(entity)
+        return entity in self.shared or entity_id(parts.section, parts.parent) in self.entities
+
+    def has_end(self, end: str) -> bool:
+        """Return whether the sender or the receiver of a packet belongs to the tenant."""
+        return (
+            end in self.ends or end in self.document.nodes or end in map(service_end, self.document.networks)
+        )
 
     def of(self, kind: str, names: Collection[str]) -> tuple[str, ...]:
         """Filter a list of object names, keeping only the tenant's objects.
@@ -77,49 +90,37 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     links = tuple(link for link in topology.links if not own_ends.isdisjoint(link.ends))
     acls = _select_acls(topology, ends)
     groups = _select_groups(topology, acls, tenant)
-    document = topology.model_copy(
-        update={
-            "description": "",
-            "hosts": {},
-            "tenants": {tenant: topology.tenants[tenant]},
-            "networks": networks,
-            "nodes": nodes,
-            "links": links,
-            "qos": {name: qos for name, qos in topology.qos.items() if name in _named_qos(ends)},
-            "groups": {name: group for name, group in topology.groups.items() if name in groups},
-            "acls": {name: rules for name, rules in topology.acls.items() if name in acls},
-            "routers": {
-                name: _hide_foreign_parts(router, networks, nodes)
-                for name, router in topology.routers.items()
-                if router.tenant == tenant
-            },
-            "expect": None,
-            "sflow": None,
-        }
+    document = Topology.model_construct(
+        name=topology.name,
+        tenants={tenant: topology.tenants[tenant]},
+        networks=networks,
+        nodes=nodes,
+        links=links,
+        qos={name: qos for name, qos in topology.qos.items() if name in _named_qos(ends)},
+        groups={name: group for name, group in topology.groups.items() if name in groups},
+        acls={name: rules for name, rules in topology.acls.items() if name in acls},
+        routers={
+            name: _hide_foreign_parts(router, networks, nodes)
+            for name, router in topology.routers.items()
+            if router.tenant == tenant
+        },
     )
     # Each end of the tenant's links is either one of its interfaces or a bridge.
     bridges = {end for link in links for end in link.ends} - ends.keys()
-    foreign_names = frozenset(_outside_names(topology, document)) - networks.keys() - nodes.keys()
     return TenantPart(
         entities=frozenset(_entities(document, ends)),
         ends=frozenset(ends),
         bridges=frozenset(bridges),
         document=document,
-        foreign_names=frozenset(foreign_names),
+        shared=_find_shared(topology),
     )
 
 
-def _outside_names(topology: Topology, part: Topology) -> Iterator[str]:
-    """Yield the foreign outside networks of a tenant's routers, and their uplinks and uplink devices."""
-    outside_networks = {topology.routers[name].outside for name in part.routers}
-    for outside in outside_networks - part.networks.keys():
-        if outside is not None:
-            yield outside
-            for name in uplinks_of(topology, outside):
-                uplink = topology.nodes[name]
-                yield name
-                if isinstance(uplink, Uplink):
-                    yield from uplink.interfaces
+@derived("nodes", "links")
+def _find_shared(topology: Topology) -> frozenset[str]:
+    bridges = {name for name, node in topology.nodes.items() if isinstance(node, Bridge)}
+    links = [link_name(link) for link in topology.links if bridges.issuperset(link.ends)]
+    return frozenset((*map(Section.NODES.id, bridges), *map(Section.LINKS.id, links)))
 
 
 def _select_nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:

@@ -1,0 +1,222 @@
+"""A tenant's views are built from declared fields, and no wording of a sentence changes what they show."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+from concurrent.futures import Future
+from copy import deepcopy
+from typing import Any
+
+import httpx
+import pytest
+
+from tests.support.api.memory_service import MemoryService
+from tests.support.api.memory_tokens import MemoryTokens
+from tests.support.api.shared_host import SHARED, fill, way
+from vswitchctl.api.app import create_app
+from vswitchctl.api.fan_out import Alone
+from vswitchctl.api.tenant_fields import VISIBLE
+from vswitchctl.api.tenant_scope import TenantScope
+from vswitchctl.api.tenant_views import HIDDEN_FAULT
+from vswitchctl.changes.requests import DocumentRequest
+from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.errors import Forbidden, Unreachable, UserError
+from vswitchctl.features.nat.views import nat_views
+from vswitchctl.features.routing.views import router_views
+from vswitchctl.http_server.peer import Peer
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.health import Blockage, HealthView
+from vswitchctl.model.views.inventory import PortView
+from vswitchctl.model.views.tokens import NewToken, Role, tenant_name
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.trace import FaultView, Hop, Stage, TraceRequest, TraceView
+from vswitchctl.pki.tokens import TokenService
+
+FOREIGN = "Blue's VM at ten dot two"
+"""No search for a name or an address would find this."""
+
+OWN = "a sentence about wan and 10.2.0.11, as the tenant has called its own things"
+MAC = "52:54:00:00:00:07"
+
+
+@pytest.fixture(scope="module")
+def host() -> MemoryService:
+    site = deepcopy(SHARED)
+    nic = {"network": "red-lan", "ip": "10.1.0.17/24"}
+    site["nodes"]["vm"] = {"kind": "vm", "tenant": "red", "domain": "vm", "interfaces": {MAC: nic}}
+    site["routers"]["r"]["forwards"] = [
+        {"port": 80, "to": ["red1", "red2"]},
+        {"port": 81, "to": ["red2", "blue1"]},
+        {"port": 82, "to": "blue1"},
+    ]
+    service = MemoryService()
+    fill(service)
+    service.apply(DocumentRequest(TopologyDocument(topology=Topology.model_validate(site)), is_checked=False))
+    return service
+
+
+@pytest.fixture
+def red(host: MemoryService) -> TenantScope:
+    return TenantScope(host, tenant_name("red"))
+
+
+def port(entity: str = "interfaces/red1:eth0", status: str = "in-sync", reason: str = "") -> PortView:
+    return PortView(topology="shared", entity=entity, bridge="br-a", name="p", status=status, reason=reason)
+
+
+def test_every_declared_field_exists() -> None:
+    for view, names in VISIBLE.items():
+        assert set(names.split()) <= view.model_fields.keys(), view
+
+
+def test_a_new_field_is_hidden(red: TenantScope) -> None:
+    class Later(PortView):
+        neighbour: str = ""
+
+    assert red.views([Later(**vars(port()), neighbour=FOREIGN)]) == (Later(**vars(port())),)
+
+
+def test_a_forward_with_own_and_foreign_targets_is_not_shown(host: MemoryService, red: TenantScope) -> None:
+    (listed,) = red.views(host.list_with_status(router_views))
+    for router in (listed, red.stored("shared").topology.routers["r"]):
+        assert [forward.to for forward in router.forwards] == [("red1", "red2")]
+    assert {view.target for view in red.views(host.list_views(nat_views))} == {"", "red1", "red2"}
+
+
+@pytest.mark.parametrize(
+    ("entity", "status", "is_shown"),
+    [
+        ("interfaces/red1:eth0", "pending", True),
+        (f"interfaces/vm:{MAC}", "bypasses", True),
+        (f"interfaces/vm:{MAC}", "failed", True),
+        (f"interfaces/vm:{MAC}", "stale", False),
+        ("interfaces/red1:eth0", "failed", False),
+        ("routers/r", "pending", False),
+    ],
+)
+def test_a_reason_is_shown_whole_or_not_at_all(
+    red: TenantScope, entity: str, status: str, is_shown: bool
+) -> None:
+    first, second = red.views(port(entity, status, reason) for reason in (OWN, FOREIGN))
+    assert first.status == status
+    assert (first.reason == OWN) is is_shown
+    assert (first == second) is not is_shown
+
+
+def fault(kind: str, text: str) -> HealthView:
+    return HealthView(
+        host="hv2", topology="shared", entity="routers/r", kind=kind, name="198.51.100.1", health="down",
+        reason=text, remedy=text, cause=text, explained_by=(FOREIGN,), blocks=(Blockage(network=FOREIGN),),
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize("kind", ["next-hop", "exit", "a-later-kind"])
+def test_a_fault_at_the_border_is_described_from_its_fields(red: TenantScope, kind: str) -> None:
+    (view,) = red.views([fault(kind, FOREIGN)])
+    assert FOREIGN not in view.model_dump_json()
+    assert view.is_fault
+    assert "hv2" in view.reason or "198.51.100.1" in view.reason
+
+
+def test_a_fault_of_an_own_part_keeps_its_sentences(red: TenantScope) -> None:
+    (view,) = red.views([fault("nat", OWN)])
+    assert (view.reason, view.remedy) == (OWN, OWN)
+    assert FOREIGN not in view.model_dump_json()
+
+
+def trace(host: MemoryService, sentence: str, to: str = "red2:eth0", **path: Any) -> TraceView:
+    forth = way(sentence=sentence, **path)
+    view = TraceView(source="red1:eth0", to=to, sentence=sentence, delivered=True, forth=forth)
+    host.trace_views["shared/red1:eth0"] = view
+    return TenantScope(host, tenant_name("red")).trace(TraceRequest(source="red1:eth0", to="192.0.2.1"))
+
+
+def test_a_trace_among_own_objects_is_complete(host: MemoryService) -> None:
+    hops = [Hop(bridge="br-a", table="l2", entity="shared/nodes/br-a", source="t.yaml:3", words=OWN)]
+    view = trace(host, OWN, hops=hops, stages=[Stage(kind="destination", text=OWN)])
+    assert view == host.trace_views["shared/red1:eth0"]
+
+
+@pytest.mark.parametrize(
+    "beyond",
+    [
+        {"reached": ["wan-blue"]},
+        {"to": "blue1:eth0", "reached": [], "verdict": "dropped", "unresolved": [FOREIGN]},
+        {"hops": [Hop(bridge="br-a", table="l2", entity="shared/nodes/wan-blue", source=FOREIGN)]},
+        {"fault": FaultView(reason=FOREIGN)},
+    ],
+)
+def test_a_trace_beyond_own_objects_keeps_only_own_stages(
+    host: MemoryService, beyond: dict[str, Any]
+) -> None:
+    acl = Stage(kind="outbound-acl", text=OWN, entity="shared/acls/red-acl", rule=1)
+    others = [Stage(kind=kind, text=FOREIGN) for kind in ("vlan", "source", "inbound-acl", "destination")]
+    view = trace(host, FOREIGN, stages=[acl, *others], **beyond)
+    assert "blue" not in view.model_dump_json().lower()
+    assert view.forth.stages[0] == acl
+    assert (HIDDEN_FAULT.reason if "fault" in beyond else OWN) in view.sentence
+
+
+def test_an_error_does_not_name_the_target_of_a_shared_forward(
+    host: MemoryService, red: TenantScope, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(_request: TraceRequest) -> None:
+        raise UserError(FOREIGN)
+
+    monkeypatch.setattr(host.traces, "trace", fail)
+    with pytest.raises(Forbidden):
+        red.trace(TraceRequest(source="red1", to="198.51.100.10"))
+    with pytest.raises(UserError, match=FOREIGN):
+        red.trace(TraceRequest(source="red1", to="10.1.0.12"))
+
+
+class OldPeer(Alone):
+    """A host of 0.11.0, which lists one view and then stops replying."""
+
+    host = "hv1"
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+
+    def known(self) -> dict[str, StoredHost]:
+        return {"hv2": StoredHost("hv2", "0.11.0")}
+
+    def ask_all(self, question: object, hosts: object = None) -> dict[str, Future[Reply]]:
+        reply = Future[Reply]()
+        reply.set_result(Reply(io.BytesIO(self._view.model_dump_json().encode()), None))
+        return {"hv2": reply}
+
+    def open(self, host: str, question: object) -> httpx.Response:
+        raise Unreachable(FOREIGN)
+
+
+@pytest.mark.parametrize(
+    ("path", "view", "kept"),
+    [
+        ("/health", fault("next-hop", FOREIGN), "198.51.100.1"),
+        ("/ports", port(status="stale", reason=FOREIGN), "stale"),
+        ("/flows", FlowView(entity="shared/routers/r", match="reg0=7", words=FOREIGN), "reg0=7"),
+        ("/ports?host=hv2", port(), HIDDEN_FAULT.reason),
+    ],
+)
+def test_the_text_of_another_host_does_not_leak(
+    host: MemoryService, path: str, view: View, kept: str
+) -> None:
+    tokens = TokenService(MemoryTokens())
+    secret = tokens.create(NewToken(role=Role.VIEWER, tenant="red")).secret
+    app = create_app(host, tokens, peers=OldPeer(view))
+
+    async def over_tcp(scope: Any, receive: Any, send: Any) -> None:
+        await app({**scope, "state": {"peer": Peer(address="127.0.0.1")}}, receive, send)
+
+    async def read() -> httpx.Response:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(over_tcp)) as http:
+            return await http.get(f"https://test/api/v1{path}", headers={"Authorization": f"Bearer {secret}"})
+
+    text = asyncio.run(read()).text
+    assert kept in text
+    assert FOREIGN not in text

@@ -1,0 +1,147 @@
+"""Build the trace that a tenant gets.
+
+A trace that stays among the tenant's objects and the bridges keeps its sentences. Any other keeps those of
+the stages that concern only the tenant, and is summarised from its stages.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from vswitchctl.api.tenant_addresses import KnownAddresses
+from vswitchctl.api.tenant_fields import build_visible
+from vswitchctl.api.tenant_views import HIDDEN_FAULT, build_own_view
+from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.model.views.trace import FaultView, Hop, Stage, TraceView, Way
+from vswitchctl.pipeline.tables import EXIT_GUARD
+from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart
+
+HIDDEN: Final = "(hidden)"
+
+_OWN_STAGES: Final = frozenset({"port-security", "limit", "outbound-acl", "foreign-flow", "fault"})
+
+_PASSED_STAGES: Final = {
+    "source": "the packet enters bridge {bridge}",
+    "router": "the router routes the packet",
+    "nat": "the router translates {before} to {after}",
+    "inbound-acl": "no inbound ACL applies",
+    "link": "the packet leaves bridge {bridge}",
+    "vlan": "the packet leaves bridge {bridge} through an uplink",
+}
+
+
+class TenantTrace:
+    def __init__(self, view: TraceView, owned: TenantPart, known: KnownAddresses) -> None:
+        self._view = view
+        self._owned = owned
+        self._known = known.including(view.forth.packet)
+        self._ways = [way for way in (view.forth, view.back) if way is not None]
+        self._may_name_destination = owned.has_end(view.to) or bool(address_of(view.to))
+        self._meets_others = not self._may_name_destination or any(map(self._has_foreign_nat, self._ways))
+        self._stays_inside = not self._meets_others and all(map(self._is_inside, self._ways))
+
+    def build(self, requested_destination: str) -> TraceView:
+        view = self._view
+        forth = self._build_way(view.forth)
+        back = view.back and self._build_way(view.back)
+        summary = f"{forth.sentence}; for the reply: {back.sentence}" if back else forth.sentence
+        return build_visible(
+            view,
+            to=view.to if self._may_name_destination else requested_destination,
+            sentence=view.sentence if self._stays_inside else summary,
+            forth=forth,
+            back=back,
+        )
+
+    def _entity_of(self, step: Hop | Stage) -> str:
+        return step.entity.removeprefix(f"{self._owned.document.name}/")
+
+    def _is_foreign(self, step: Hop | Stage) -> bool:
+        return bool(step.entity) and not self._owned.may_name(self._entity_of(step))
+
+    def _has_foreign_nat(self, way: Way) -> bool:
+        return any(
+            self._entity_of(stage) in self._known.shared_nat
+            or not self._known.covers(f"{stage.before} {stage.after}")
+            for stage in way.stages
+            if stage.kind == "nat"
+        )
+
+    def _is_inside(self, way: Way) -> bool:
+        if way.fault or any(self._is_foreign(hop) or hop.table == EXIT_GUARD.name for hop in way.hops):
+            return False
+        return all(map(self._owned.has_end, (way.sender or self._view.source, *way.reached)))
+
+    def _show_addresses(self, value: str) -> str:
+        return value if self._known.covers(value) else HIDDEN
+
+    def _origin(self, step: Hop | Stage) -> dict[str, Any]:
+        return {} if self._is_foreign(step) else {"entity": step.entity, "source": step.source}
+
+    def _build_way(self, way: Way) -> Way:
+        fault = way.fault and self._build_fault(way.fault)
+        own = build_visible(
+            way,
+            packet=self._show_addresses(way.packet),
+            sender=way.sender if way.sender in self._owned.ends else None,
+            sentence="",
+            hops=map(self._build_hop, way.hops),
+            reached=[end if self._owned.has_end(end) else OUTSIDE for end in way.reached],
+            fault=fault,
+            unresolved=() if self._meets_others else way.unresolved,
+        )
+        stages = tuple(self._build_stage(stage, own) for stage in way.stages)
+        if self._stays_inside:
+            sentence = way.sentence
+        elif fault:
+            sentence = f"lost: {fault.reason}. {fault.remedy}".rstrip()
+        else:
+            deciding = [stage for stage in stages if stage.rule or stage.after or stage is stages[-1]]
+            sentence = "; ".join(stage.text for stage in deciding)
+        return own.model_copy(update={"stages": stages, "sentence": sentence})
+
+    def _build_fault(self, fault: FaultView) -> FaultView | None:
+        is_own = fault.topology == self._owned.document.name and fault.entity in self._owned.entities
+        return build_own_view(fault, self._owned) if is_own else HIDDEN_FAULT
+
+    def _build_hop(self, hop: Hop) -> Hop:
+        if self._known.may_read(hop):
+            return build_visible(hop, **self._origin(hop))
+        return build_visible(hop, priority=0, match=HIDDEN, actions=(), words=HIDDEN, **self._origin(hop))
+
+    def _build_stage(self, stage: Stage, own_way: Way) -> Stage:
+        before = self._show_addresses(stage.before)
+        after = self._show_addresses(stage.after)
+        own = build_visible(stage, text="", before=before, after=after, **self._origin(stage))
+        text = stage.text if self._may_read_text(stage) else _describe_stage(own, own_way)
+        return own.model_copy(update={"text": text})
+
+    def _may_read_text(self, stage: Stage) -> bool:
+        if self._is_foreign(stage):
+            return False
+        if self._stays_inside:
+            return True
+        match stage.kind:
+            case "source":
+                return stage is self._view.forth.stages[0] and self._view.forth.sender is None
+            case "router" | "nat":
+                return not self._meets_others
+            case "inbound-acl":
+                return bool(stage.entity)
+        return stage.kind in _OWN_STAGES or bool(stage.to_host)
+
+
+def _describe_stage(stage: Stage, way: Way) -> str:
+    is_last = stage.stops or stage.kind == "destination"
+    if way.verdict == "unknown" and stage.kind in ("switch", "destination"):
+        return f"the trace cannot tell whether the packet arrives after bridge {stage.bridge}"
+    if not is_last:
+        return _PASSED_STAGES.get(stage.kind, "bridge {bridge} forwards the packet").format_map(vars(stage))
+    if way.verdict in ("delivered", "answered"):
+        if OUTSIDE in way.reached:
+            return "the packet leaves the topology through an uplink, where the trace ends"
+        return f"the packet reaches {', '.join(way.reached)}"
+    # The precise reason would tell whether the destination belongs to a host or to another topology.
+    if way.hops and way.hops[-1].table == EXIT_GUARD.name:
+        return "dropped: the exit host does not accept this packet"
+    return f"the packet does not get from bridge {stage.bridge} to its destination"
