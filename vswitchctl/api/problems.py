@@ -44,6 +44,10 @@ UNCLEAR_VALUE = "unclear_value"
 MAX_UNKNOWN_NAMES = 20
 """A reply suggests a remedy for at most this many unknown names, because each search takes time."""
 
+MAX_TEXT_LENGTH = 10_000
+MAX_FINDINGS_LENGTH = 50_000
+"""These limits, in characters, keep a refusal small although it quotes the request."""
+
 _KINDS: tuple[tuple[type[VswitchctlError], HTTPStatus, str], ...] = (
     (InvalidTopology, HTTPStatus.UNPROCESSABLE_ENTITY, "invalid-topology"),
     (NotFound, HTTPStatus.NOT_FOUND, "not-found"),
@@ -61,9 +65,28 @@ _log = logging.getLogger(__name__)
 
 def problem_response(problem: Problem, headers: dict[str, str] | None = None) -> Response:
     """Return an HTTP response with the problem document as its body and the problem's status code."""
-    return Response(
-        problem.model_dump_json(), status_code=problem.status, media_type=PROBLEM_MEDIA_TYPE, headers=headers
-    )
+    body = _limit_size(problem).model_dump_json()
+    return Response(body, status_code=problem.status, media_type=PROBLEM_MEDIA_TYPE, headers=headers)
+
+
+def _limit_size(problem: Problem) -> Problem:
+    findings = []
+    size = 0
+    for finding in problem.findings:
+        if size > MAX_FINDINGS_LENGTH:
+            omitted = counted(len(problem.findings) - len(findings), "further error")
+            findings.append({"path": "", "message": f"this reply omits {omitted}"})
+            break
+        findings.append({key: _shorten(value) for key, value in finding.items()})
+        size += len(str(findings[-1]))
+    texts = {"detail": _shorten(problem.detail), "remedy": _shorten(problem.remedy)}
+    return problem.model_copy(update={**texts, "findings": tuple(findings)})
+
+
+def _shorten(value: object) -> object:
+    if isinstance(value, str) and len(value) > MAX_TEXT_LENGTH:
+        return f"{value[:MAX_TEXT_LENGTH]}..."
+    return value
 
 
 def problem_of(error: VswitchctlError) -> Problem:
