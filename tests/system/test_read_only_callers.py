@@ -89,7 +89,8 @@ nodes:
   ro-red: {kind: namespace, tenant: red, bridge: ro-br,
            interfaces: {eth0: {network: web, ip: auto, acls: web}}}
   ro-db: {kind: namespace, tenant: red, bridge: ro-br, interfaces: {eth0: {network: db, ip: auto, acls: db}}}
-  ro-blue: {kind: namespace, tenant: blue, bridge: ro-br, interfaces: {eth0: {network: lan, ip: auto}}}
+  ro-blue: {kind: namespace, tenant: blue, bridge: ro-br,
+            interfaces: {eth0: {network: lan, ip: 10.77.0.2/24}}}
   ro-far: {kind: namespace, tenant: blue, bridge: ro-br, interfaces: {eth0: {network: far, ip: auto}}}
 """
 
@@ -231,7 +232,7 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
                 assert not quote_foreign(reply.text), path
         assert re.search(FOREIGN, root.get("/flows?tenant=red").text)
         own_flows = tenant.get("/flows").text
-        assert not re.findall(r"blue|transit|wan-out|network lan", own_flows)
+        assert not re.findall(r"blue|(?<!red-)transit|wan-out|network lan", own_flows)
         for own in ("192.0.2.0/25", "nat(src=198.51.100.10", "10.1.0.0/24", "fd00:1::/64", "10.3.0.0/24"):
             assert own in own_flows
 
@@ -258,7 +259,7 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
             assert (reply.json()["forth"]["verdict"] == "delivered") == is_delivered, reply.json()["sentence"]
             assert not quote_foreign(reply.text.replace(to, "")), to
             assert "address of the exit host" not in reply.text
-            assert not re.findall(r"blue|transit|wan-out|network lan", reply.text), to
+            assert not re.findall(r"blue|(?<!red-)transit|wan-out|network lan", reply.text), to
 
 
 def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):

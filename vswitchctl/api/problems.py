@@ -70,7 +70,7 @@ def problem_response(problem: Problem, headers: dict[str, str] | None = None) ->
 
 
 def _limit_size(problem: Problem) -> Problem:
-    findings = []
+    findings: list[dict[str, object]] = []
     size = 0
     for finding in problem.findings:
         if size > MAX_FINDINGS_LENGTH:

@@ -46,7 +46,7 @@ VISIBLE: Final[dict[type, str]] = {
     connections.MeterBandView: "type rate burst prec_level",
     connections.MeterView: (
         "bridge id topology entity direction limits unit rate burst bands packets bytes dropped_packets "
-        "dropped_bytes flows age foreign config"
+        "dropped_bytes flows age foreign config source"
     ),
     entities.DeclaredView: "topology name entity source description",
     entities.GroupView: "tenant members addresses",
@@ -57,8 +57,8 @@ VISIBLE: Final[dict[type, str]] = {
         "bridge table table_id priority match actions words cookie entity rule source packets bytes "
         "packets_per_second bytes_per_second age idle_timeout hard_timeout flags drift"
     ),
-    health.Blockage: "bridge port peer ip_version spares_dhcp larger_than next_hop nat_router forward target",
-    health.HealthView: "topology entity kind name health source",
+    health.Blockage: "bridge peer ip_version spares_dhcp larger_than next_hop nat_router forward target",
+    health.HealthView: "topology entity kind name health source blocks",
     inventory.EntityStatus: "entity status source addresses",
     inventory.LinkView: "topology name a b kind cost emulate devices status",
     inventory.PortView: "bridge name ofport type topology entity status",
@@ -90,7 +90,7 @@ VISIBLE: Final[dict[type, str]] = {
     trace.Way: "bridge verdict decided states paths untraced_paths prediction",
     vms.NicView: (
         "mac type model source portgroup mtu link_up warning device bridge topology entity network status "
-        "addresses addresses_from"
+        "code addresses addresses_from"
     ),
     vms.VmView: "domain uuid uri state",
     warnings.WarningView: "code entity message remedy",

@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.model.views.trace import FaultView, Hop, Stage, TraceView, Way
 from vswitchctl.pipeline.tables import EXIT_GUARD
 from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart
+from vswitchctl.topology.similar_names import list_some
 
 HIDDEN: Final = "(hidden)"
 
@@ -61,7 +62,7 @@ class TenantTrace:
 
     def _has_foreign_nat(self, way: Way) -> bool:
         return any(
-            self._entity_of(stage) in self._known.shared_nat
+            (stage.rule and self._entity_of(stage) in self._known.shared_nat)
             or not self._known.covers(f"{stage.before} {stage.after}")
             for stage in way.stages
             if stage.kind == "nat"
@@ -96,8 +97,9 @@ class TenantTrace:
         elif fault:
             sentence = f"lost: {fault.reason}. {fault.remedy}".rstrip()
         else:
-            deciding = [stage for stage in stages if stage.rule or stage.after or stage is stages[-1]]
-            sentence = "; ".join(stage.text for stage in deciding)
+            passed = stages[:-1] if way.verdict == "delivered" else ()
+            deciding = [stage for stage in passed if stage.rule or stage.after]
+            sentence = "; ".join(stage.text for stage in (*stages[-1:], *deciding))
         return own.model_copy(update={"stages": stages, "sentence": sentence})
 
     def _build_fault(self, fault: FaultView) -> FaultView | None:
@@ -132,15 +134,14 @@ class TenantTrace:
 
 
 def _describe_stage(stage: Stage, way: Way) -> str:
-    is_last = stage.stops or stage.kind == "destination"
     if way.verdict == "unknown" and stage.kind in ("switch", "destination"):
         return f"the trace cannot tell whether the packet arrives after bridge {stage.bridge}"
-    if not is_last:
+    if not stage.stops and stage.kind != "destination":
         return _PASSED_STAGES.get(stage.kind, "bridge {bridge} forwards the packet").format_map(vars(stage))
-    if way.verdict in ("delivered", "answered"):
-        if OUTSIDE in way.reached:
-            return "the packet leaves the topology through an uplink, where the trace ends"
-        return f"the packet reaches {', '.join(way.reached)}"
+    if way.reached and way.verdict in ("delivered", "answered", "elsewhere"):
+        ends = ["an uplink, where the trace ends" if end == OUTSIDE else end for end in way.reached]
+        miss = "misses its destination and " if stage.stops else ""
+        return f"the packet {miss}reaches {list_some(ends)}"
     # The precise reason would tell whether the destination belongs to a host or to another topology.
     if way.hops and way.hops[-1].table == EXIT_GUARD.name:
         return "dropped: the exit host does not accept this packet"

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from vswitchctl.api.tenant_fields import V, build_visible
+from vswitchctl.model.document.nodes import HostPort, Vm
 from vswitchctl.model.entity_id import Section, split_entity
-from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.connections import ConnectionView, MacView
 from vswitchctl.model.views.entities import RouterView
@@ -29,7 +29,7 @@ _OWN_PARTS: Final = frozenset(
 """The checks of these kinds write only about the object that they report on."""
 
 _SHARED_FAULTS: Final = {
-    "next-hop": "host {host} gets no reply from next hop {name}",
+    "next-hop": "host {host} gets no reply from next hop {name}, which may be down or have another address",
     "exit": "host {host} does not pass all traffic between the router and the outside",
 }
 
@@ -49,11 +49,12 @@ def build_own_view(view: V, owned: TenantPart) -> V | None:
 
 
 def _may_read_reason(status: Status, entity: str, owned: TenantPart) -> bool:
-    """Rule out the errors of a host, which can quote anything. Those of a VM are about its own NICs."""
-    if status is Status.FAILED:
-        is_endpoint = Section.NODES.has(entity) or Section.INTERFACES.has(entity)
-        return is_endpoint and isinstance(owned.document.nodes.get(split_entity(entity).node), Vm)
-    return status is not Status.STALE and not Section.ROUTERS.has(entity)
+    """Rule out the errors and the settings of a host. The errors of a VM are about its own NICs."""
+    is_endpoint = Section.NODES.has(entity) or Section.INTERFACES.has(entity)
+    node = owned.document.nodes.get(split_entity(entity).node) if is_endpoint else None
+    if status is Status.STALE or Section.ROUTERS.has(entity) or isinstance(node, HostPort):
+        return False
+    return status is not Status.FAILED or isinstance(node, Vm)
 
 
 def _is_partly_foreign(view: View, owned: TenantPart) -> bool:
@@ -105,10 +106,11 @@ def _derive_fields(view: View, owned: TenantPart) -> dict[str, Any]:
 
 def _describe_health(view: HealthView | FaultView) -> dict[str, Any]:
     if view.kind in _OWN_PARTS:
-        given = view.model_dump(include={"reason", "remedy", "ports", "cause"})
-        return given | {"blocks": map(build_visible, getattr(view, "blocks", ()))}
-    remedy = HIDDEN_FAULT.remedy if view.remedy else ""
-    if view.kind == "gateway" or not view.reason:  # Only its remedy can name further networks.
-        return {"reason": view.reason, "remedy": remedy}
-    reason = _SHARED_FAULTS.get(view.kind, "the {kind} {name} needs an admin's attention")
-    return {"reason": reason.format_map(vars(view)), "remedy": remedy}
+        blocks = [build_visible(block, port=block.port) for block in getattr(view, "blocks", ())]
+        return view.model_dump(include={"reason", "remedy", "ports", "cause"}) | {"blocks": blocks}
+    reason = _SHARED_FAULTS.get(view.kind, "the {kind} {name} needs attention").format_map(vars(view))
+    if view.kind == "gateway":  # Only its remedy can name further networks.
+        reason = view.reason
+    cause = f"{view.kind}:{view.topology}/{view.entity}:{view.name}"
+    own = {"reason": reason, "remedy": HIDDEN_FAULT.remedy, "cause": cause}
+    return {name: text for name, text in own.items() if getattr(view, name, "")}

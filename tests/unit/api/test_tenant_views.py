@@ -145,7 +145,7 @@ def test_a_trace_among_own_objects_is_complete(host: MemoryService) -> None:
     "beyond",
     [
         {"reached": ["wan-blue"]},
-        {"to": "blue1:eth0", "reached": [], "verdict": "dropped", "unresolved": [FOREIGN]},
+        {"to": "blue1:eth0", "unresolved": [FOREIGN]},
         {"hops": [Hop(bridge="br-a", table="l2", entity="shared/nodes/wan-blue", source=FOREIGN)]},
         {"fault": FaultView(reason=FOREIGN)},
     ],

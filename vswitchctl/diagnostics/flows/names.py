@@ -22,6 +22,7 @@ from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
+from vswitchctl.topology.queries.routing import outer_router
 from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart, extract_tenant_part
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -246,7 +247,8 @@ class HostNames:
         networks = {
             tag: name if name in document.networks else OUTSIDE for tag, name in names.networks.items()
         }
-        routers = {number: name for number, name in names.routers.items() if name in document.routers}
+        own = {*document.routers, *map(outer_router, document.networks)}
+        routers = {number: name if name in own else OUTSIDE for number, name in names.routers.items()}
         return Names(networks, ports, names.sets, routers)
 
     def bridge(self, name: str) -> OvsBridgeSpec:
