@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 from concurrent.futures import Future
+from contextvars import copy_context
 from copy import deepcopy
 from typing import Any
 
@@ -16,22 +17,25 @@ from tests.support.api.memory_tokens import MemoryTokens
 from tests.support.api.shared_host import SHARED, fill, way
 from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import Alone
+from vswitchctl.api.tenant_addresses import find_known_addresses
 from vswitchctl.api.tenant_fields import VISIBLE
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.api.tenant_views import HIDDEN_FAULT
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.cluster.daemons.api_errors import Reply
+from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import Forbidden, Unreachable, UserError
 from vswitchctl.features.nat.views import nat_views
 from vswitchctl.features.routing.views import router_views
 from vswitchctl.http_server.peer import Peer
 from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.inventory import PortView
-from vswitchctl.model.views.tokens import NewToken, Role, tenant_name
+from vswitchctl.model.views.tokens import CALLER, Caller, NewToken, Role, tenant_name
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import FaultView, Hop, Stage, TraceRequest, TraceView
 from vswitchctl.pki.tokens import TokenService
@@ -53,6 +57,8 @@ def host() -> MemoryService:
         {"port": 81, "to": ["red2", "blue1"]},
         {"port": 82, "to": "blue1"},
     ]
+    site["routers"]["r"]["floating"]["198.51.100.12"] = "blue1"
+    site["acls"]["red-acl"].append({"direction": "in", "action": "deny", "from": {"group": "both-blue"}})
     service = MemoryService()
     fill(service)
     service.apply(DocumentRequest(TopologyDocument(topology=Topology.model_validate(site)), is_checked=False))
@@ -85,6 +91,48 @@ def test_a_forward_with_own_and_foreign_targets_is_not_shown(host: MemoryService
     for router in (listed, red.stored("shared").topology.routers["r"]):
         assert [forward.to for forward in router.forwards] == [("red1", "red2")]
     assert {view.target for view in red.views(host.list_views(nat_views))} == {"", "red1", "red2"}
+
+
+def test_a_floating_ip_of_another_tenant_is_not_shown(host: MemoryService, red: TenantScope) -> None:
+    (router,) = red.views(host.list_with_status(router_views))
+    assert router.floating == {"198.51.100.11": "red1"}
+
+
+def test_a_group_that_another_tenant_also_uses_is_not_shown(red: TenantScope) -> None:
+    assert list(red.stored("shared").topology.groups) == ["red-clients"]
+
+
+def test_a_prefix_that_contains_an_own_subnet_is_unknown(host: MemoryService) -> None:
+    known = find_known_addresses(host.document("shared"), "red")
+    assert known.may_read(FlowView(match="ip,nw_dst=10.1.0.0/25"))
+    assert not known.may_read(FlowView(match="ip,nw_dst=10.1.0.0/16"))
+
+
+def test_a_mac_address_behind_an_uplink_does_not_name_the_uplink(
+    host: MemoryService, red: TenantScope
+) -> None:
+    own = host.mac_views[0]
+    uplink = {"port": "wan-blue", "device": "blue0", "entity": "links/br-blue--wan-blue"}
+    first, second = red.views([own, own.model_copy(update=uplink)])
+    assert first == own
+    assert second.mac == own.mac
+    assert "blue" not in second.model_dump_json()
+
+
+def test_flows_are_described_with_the_names_that_the_caller_may_read(host: MemoryService) -> None:
+    ports = {
+        PortKey("br-a", end): OvsPortSpec(Owner("shared", f"links/{link}"))
+        for end, link in (("own", "br-a--red1:eth0"), ("uplink", "br-blue--wan-blue"))
+    }
+    bridges = {"br-a": OvsBridgeSpec(Owner("shared", "nodes/br-a"), "netdev")}
+    names = HostNames(host.store.read(), bridges, ports, dict(zip(ports, (1, 2), strict=True)))
+    request = copy_context()
+    request.run(CALLER.set, Caller("token", Role.VIEWER, tenant=tenant_name("red")))
+    own = request.run(names.of_bridge, "br-a")
+    assert set(own.networks.values()) == {"red-lan", "(outside)"}
+    assert set(own.routers.values()) == {"r", "(outside)"}
+    assert own.ports == {1: "red1:eth0", 2: "(outside)"}
+    assert "blue-lan" in names.of_bridge("br-a").networks.values()
 
 
 @pytest.mark.parametrize(
@@ -148,6 +196,7 @@ def test_a_trace_among_own_objects_is_complete(host: MemoryService) -> None:
         {"to": "blue1:eth0", "unresolved": [FOREIGN]},
         {"hops": [Hop(bridge="br-a", table="l2", entity="shared/nodes/wan-blue", source=FOREIGN)]},
         {"fault": FaultView(reason=FOREIGN)},
+        {"fault": FaultView(topology="blue-only", entity="nodes/red1", kind="switch", reason=FOREIGN)},
     ],
 )
 def test_a_trace_beyond_own_objects_keeps_only_own_stages(
