@@ -1,4 +1,9 @@
-"""Compile the devices of a topology: the bridges, namespaces, veth pairs and ports that a host needs."""
+"""Compile the devices of a topology: the bridges, namespaces, veth pairs and ports that a host needs.
+
+The devices that do not depend on VMs come first, so that a VM that starts does not compile them again.
+`host_wiring` adds the ports of the VMs, and `ovs_state` and `netlink_state` the settings of the features.
+Each parameter of a step has the name of the input whose value it receives.
+"""
 
 from __future__ import annotations
 
@@ -38,60 +43,64 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology, Uplink, Vm
 from vswitchctl.topology.queries.current_hosts import expected
 
+feature_devices = collect_amendments(lambda hooks: hooks.devices)
+port_fields = Collected(lambda _, hooks: hooks.ovs_port_fields)
+veth_states = Collected(lambda name, hooks: {name: hooks.veth_states})
 
-@step(
-    ITEMS,
-    host_layout,
-    local_layout,
-    device_facts,
-    layout_mtus,
-    collect_amendments(lambda hooks: hooks.devices),
-)
+
+@step(ITEMS, host_layout, local_layout, device_facts, layout_mtus, feature_devices)
 def _without_vms(
     items: Items,
-    layout: Topology,
-    local: Topology,
-    facts: Facts,
-    mtus: Mapping[str, int],
-    amendments: Amendments[WiringBuilder],
+    host_layout: Topology,
+    local_layout: Topology,
+    device_facts: Facts,
+    layout_mtus: Mapping[str, int],
+    feature_devices: Amendments[WiringBuilder],
 ) -> WiringBuilder:
-    """Collect the network devices of a topology, except for the TAP devices of VMs."""
-    with_expected_vms, expected_nics = expected(layout, local, facts.host)
-    builder = WiringBuilder(with_expected_vms, facts, mtus, expected_nics)
-    for name, node in local.nodes.items():
+    """Collect the network devices of a topology, except for the TAP devices of VMs.
+
+    `local_layout` has the nodes of this host. `host_layout` also has the VMs that are migrating to it, whose
+    links are prepared here.
+    """
+    with_expected_vms, expected_nics = expected(host_layout, local_layout, device_facts.host)
+    builder = WiringBuilder(with_expected_vms, device_facts, layout_mtus, expected_nics)
+    for name, node in local_layout.nodes.items():
         if type(node) is not Vm:
             add_node(builder, name, node)
     add_links(builder, items)
-    amend(builder, amendments)
+    amend(builder, feature_devices)
     return builder
 
 
 host_wiring = Step(with_vm_ports, ITEMS, _without_vms, layout_settings, own_vms)
 
 
-@step(host_wiring, Collected(lambda _, hooks: hooks.ovs_port_fields))
-def ovs_state(wiring: Wiring, port_fields: Mapping[str, Mapping[PortKey, Any]]) -> OvsState:
+@step(host_wiring, port_fields)
+def ovs_state(host_wiring: Wiring, port_fields: Mapping[str, Mapping[PortKey, Any]]) -> OvsState:
     """Return the desired Open vSwitch bridges and ports, including port settings that features add."""
     if not any(port_fields.values()):
-        return wiring.ovs
-    ports = dict(wiring.ovs.ports)
+        return host_wiring.ovs
+    ports = dict(host_wiring.ovs.ports)
     for name, values in port_fields.items():
         for key, value in values.items():
             ports[key] = replace(ports[key], **{name: value})
-    return OvsState(wiring.ovs.bridges, ports)
+    return OvsState(host_wiring.ovs.bridges, ports)
 
 
-@step(host_wiring, Collected(lambda name, hooks: {name: hooks.veth_states}))
-def netlink_state(wiring: Wiring, veth_states: Mapping[str, Mapping[PortKey, VethState]]) -> NetlinkState:
+@step(host_wiring, veth_states)
+def netlink_state(
+    host_wiring: Wiring, veth_states: Mapping[str, Mapping[PortKey, VethState]]
+) -> NetlinkState:
     """Return the desired kernel devices, including the states that features give to the devices of ports."""
+    netlink = host_wiring.netlink
     changed: dict[str, VethSpec] = {}
     for states in veth_states.values():
         for key, state in states.items():
-            name = wiring.ovs.ports[key].owner.text
-            pair = changed.get(name) or wiring.netlink.veths.get(name)
+            name = host_wiring.ovs.ports[key].owner.text
+            pair = changed.get(name) or netlink.veths.get(name)
             if pair is not None:
                 changed[name] = pair.with_state(key.name, state)
-    return replace(wiring.netlink, veths=wiring.netlink.veths | changed) if changed else wiring.netlink
+    return replace(netlink, veths=netlink.veths | changed) if changed else netlink
 
 
 def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring:

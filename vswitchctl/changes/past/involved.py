@@ -7,6 +7,7 @@ the same objects as their neighbour, and then need no model at all.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.changes.past.ends import Traffic
@@ -30,8 +31,12 @@ class Involved(NamedTuple):
     nics: tuple[JoinedNic, ...]
 
 
-class _Member(NamedTuple):
-    """A declared endpoint or a joined NIC. `names` has all that a file or a user can call it."""
+class _Endpoint(NamedTuple):
+    """A declared endpoint or a joined NIC.
+
+    - `names` has all that a file or a user can call it.
+    - `own` has its addresses, and `allowed` the further ones that port security lets it use.
+    """
 
     names: frozenset[str]
     own: Ranges
@@ -45,47 +50,50 @@ class Reducer:
         self._traffic = traffic
         self._addresses = traffic.sender.end.address | traffic.receiver.end.address
         self._nics = {nic: _describe_nic(nic) for nic in nics}
-        # Each entry holds its node, so that the ID stays unique.
-        self._members: dict[int, tuple[EndpointNode, _Member]] = {}
+        # Generations share their unchanged nodes, so each node is described once, under its `id`. The entry
+        # holds the node, so that no other object can get that `id`.
+        self._described: dict[int, tuple[EndpointNode, _Endpoint]] = {}
 
     def reduce(self, topology: Topology) -> Involved:
+        """Keep the endpoints that matter, and of the ACLs, groups and floating IPs what concerns them."""
         nodes = dict(self._describe_nodes(topology))
-        members = [*nodes.values(), *self._nics.values()]
-        kept_names = self._find_kept_names(topology, members)
-        nics = tuple(nic for nic, member in self._nics.items() if not member.names.isdisjoint(kept_names))
-        kept = {name for name, member in nodes.items() if not member.names.isdisjoint(kept_names)}
-        layout = reduce_to_endpoints(topology, kept | set(_list_bridge_witnesses(topology, nics)))
+        endpoints = [*nodes.values(), *self._nics.values()]
+        kept_names = self._find_kept_names(topology, endpoints)
+        nics = tuple(nic for nic, endpoint in self._nics.items() if not endpoint.names.isdisjoint(kept_names))
+        kept = {name for name, endpoint in nodes.items() if not endpoint.names.isdisjoint(kept_names)}
+        layout = reduce_to_endpoints(topology, kept | set(_list_bridge_neighbours(topology, nics)))
         acls = {name: topology.acls[name] for name in sorted(find_used_acls(layout) & topology.acls.keys())}
-        groups = {}
-        for rules in acls.values():
-            for name in {rule.peer.group or "" for rule in rules} & topology.groups.keys():
-                groups[name] = _reduce_group(topology.groups[name], kept_names)
+        used_groups = {rule.peer.group or "" for rule in chain.from_iterable(acls.values())}
+        groups = {
+            name: _reduce_group(topology.groups[name], kept_names)
+            for name in sorted(used_groups & topology.groups.keys())
+        }
         routers = {name: _reduce_router(router, kept_names) for name, router in topology.routers.items()}
-        sections = {"acls": acls, "groups": dict(sorted(groups.items())), "routers": routers, "expect": None}
+        sections = {"acls": acls, "groups": groups, "routers": routers, "expect": None}
         return Involved(layout.model_copy(update=sections), nics)
 
-    def _describe_nodes(self, topology: Topology) -> Iterator[tuple[str, _Member]]:
+    def _describe_nodes(self, topology: Topology) -> Iterator[tuple[str, _Endpoint]]:
         for name, node in topology.nodes.items():
-            if id(node) not in self._members:
+            if id(node) not in self._described:
                 if not isinstance(node, (Namespace, Vm)):
                     continue
-                self._members[id(node)] = node, _describe_node(name, node)
-            yield name, self._members[id(node)][1]
+                self._described[id(node)] = node, _describe_node(name, node)
+            yield name, self._described[id(node)][1]
 
-    def _find_kept_names(self, topology: Topology, members: Sequence[_Member]) -> set[str]:
+    def _find_kept_names(self, topology: Topology, endpoints: Sequence[_Endpoint]) -> set[str]:
         """Return all names of the ends, of the next hops, and of the others that have their addresses."""
         names = set(self._list_nat_targets(topology))
         for named in (self._traffic.sender, self._traffic.receiver):
             names.add(_short_name(named.name))
             names.update(mac for _, mac in named.nics)
         addresses = self._addresses | single_addresses(_list_next_hops(topology))
-        ends = _select(members, names, addresses)
-        for member in ends:
-            names |= member.names
+        ends = _select(endpoints, names, addresses)
+        for endpoint in ends:
+            names |= endpoint.names
         # A rule that names another endpoint also matches an end that has the same address.
-        addresses = Ranges.union((addresses, *(member.own for member in ends)))
-        for member in _select(members, names, addresses):
-            names |= member.names
+        addresses = Ranges.union((addresses, *(endpoint.own for endpoint in ends)))
+        for endpoint in _select(endpoints, names, addresses):
+            names |= endpoint.names
         return names
 
     def _list_nat_targets(self, topology: Topology) -> Iterator[str]:
@@ -101,26 +109,26 @@ class Reducer:
                     yield from (_short_name(split_port(topology, text)[0]) for text in forward.to)
 
 
-def _describe_node(name: str, node: Namespace | Vm) -> _Member:
+def _describe_node(name: str, node: Namespace | Vm) -> _Endpoint:
     names = {name, node.domain, *node.interfaces} if isinstance(node, Vm) else {name}
     own: list[str] = []
     allowed: list[str] = []
     for interface in node.interfaces.values():
         own += interface.ip
         allowed += (pair.ip for pair in interface.allowed if pair.ip)
-    return _Member(frozenset(names) - {""}, single_addresses(own), subnets(allowed))
+    return _Endpoint(frozenset(names) - {""}, single_addresses(own), subnets(allowed))
 
 
-def _describe_nic(nic: JoinedNic) -> _Member:
+def _describe_nic(nic: JoinedNic) -> _Endpoint:
     names = frozenset({nic.name, nic.domain_name, nic.domain, nic.mac})
-    return _Member(names, single_addresses(nic.ip.split()), allowed=NOTHING)
+    return _Endpoint(names, single_addresses(nic.ip.split()), allowed=NOTHING)
 
 
-def _select(members: Iterable[_Member], names: set[str], addresses: Ranges) -> list[_Member]:
+def _select(endpoints: Iterable[_Endpoint], names: set[str], addresses: Ranges) -> list[_Endpoint]:
     return [
-        member
-        for member in members
-        if not member.names.isdisjoint(names) or member.own & addresses or member.allowed & addresses
+        endpoint
+        for endpoint in endpoints
+        if not endpoint.names.isdisjoint(names) or endpoint.own & addresses or endpoint.allowed & addresses
     ]
 
 
@@ -139,8 +147,12 @@ def _list_next_hops(topology: Topology) -> Iterator[str]:
                     yield strip_prefix_length(str(route.via))
 
 
-def _list_bridge_witnesses(topology: Topology, nics: Sequence[JoinedNic]) -> Iterator[str]:
-    """Yield an endpoint for each joined NIC that makes the NIC's host choose the same bridge."""
+def _list_bridge_neighbours(topology: Topology, nics: Sequence[JoinedNic]) -> Iterator[str]:
+    """Yield, for each joined NIC, a declared endpoint of the same network on the same bridge.
+
+    A NIC joins a bridge that already has its network. Without that endpoint, the reduced topology could put
+    the NIC on another bridge.
+    """
     bridges = JoiningBridges(topology)
     for nic in nics:
         bridge = bridges.choose(nic.network, nic.host if topology.hosts else HOME)

@@ -24,7 +24,7 @@ from vswitchctl.model.switch import (
 )
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
-from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.memo import Steady, same
 from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_ends
@@ -108,7 +108,7 @@ class AclSets:
         self._tags = NO_TAGS
         self._peers: dict[tuple[Peer, bool], _CachedPeer] = {}
         self._sets: dict[Names, _CachedSet] = {}
-        self._last_result: tuple[AclSet, ...] = ()
+        self._steady_result = Steady[tuple[AclSet, ...]](same)
 
     def __call__(
         self,
@@ -144,10 +144,7 @@ class AclSets:
                 cached = self._compile_set(topology, names, inputs, conjunctions)
             sets[names] = cached
         self._sets = sets
-        acl_sets = tuple(cached.acl_set for cached in sets.values())
-        if not same(self._last_result, acl_sets):
-            self._last_result = acl_sets
-        return self._last_result
+        return self._steady_result(tuple(cached.acl_set for cached in sets.values()))
 
     def _has_outdated_peers(self, topology: Topology, cached: _CachedSet) -> bool:
         """Check whether the addresses of a source or destination in a cached rule set have changed."""

@@ -1,9 +1,13 @@
-"""Repeat changed links in the data of a file, which has them under `links` or as `bridge` keys."""
+"""Repeat changed links in the data of a file, which has them under `links` or as `bridge` keys.
+
+An *entry* is an item under `links` as the user wrote it. A *link* is always in the long form, whether it
+comes from an entry or from a short form such as a `bridge` key.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 from vswitchctl.model.identifiers import split_end, with_link_number
 from vswitchctl.topology.editing.matching import as_list, fingerprint
@@ -15,76 +19,85 @@ _Identity = tuple[str, int]
 """The name of a link, and its number among the parallel links of that name."""
 
 
-def carry_links(written: Data, old: list[Data], new: list[Data]) -> Data:
+class LinkData(TypedDict):
+    """A link in the long form. Its other keys are only compared and copied."""
+
+    ends: list[str]
+    number: NotRequired[int]
+
+
+def carry_links(file: Data, old: list[LinkData], new: list[LinkData]) -> Data:
     """Return a copy of the file's data in which the links `new` replace the links `old`.
 
-    `old` begins with the entries of the section `links`, and continues with the links of the short forms.
+    `old` begins with the links of the entries, in their order, and continues with those of the short forms.
     """
     if Counter(map(fingerprint, old)) == Counter(map(fingerprint, new)):
-        return written
-    listed = as_list(written.get("links"))
-    # These are the new links that have no entry yet.
-    unwritten = dict(zip(_identities(new), new, strict=True))
-    old_identities = _identities(old)
-    # Keep each entry of the section `links` whose link still exists.
+        return file
+    old_entries = as_list(file.get("links"))
+    old_links = list(_by_identity(old).items())
+    from_entries = old_links[: len(old_entries)]
+    from_short_forms = dict(old_links[len(old_entries) :])
+
+    # Keep each entry whose link still exists.
     entries = []
-    for index, (entry, old_link) in enumerate(zip(listed, old, strict=False)):
-        identity = old_identities[index]
-        if identity in unwritten:
-            new_link = unwritten.pop(identity)
-            entries.append(carry_over(entry, old_link, new_link, ("links", index)))
-    implied = dict(zip(old_identities[len(listed) :], old[len(listed) :], strict=True))
-    # The link of an endpoint may become a `bridge` key. Any other link needs an entry, unless it is implied.
-    by_node = defaultdict[str, list[Data]](list)
-    for identity, link in unwritten.items():
-        node = _endpoint_of(link)
-        if node:
-            by_node[node].append(link)
-        elif implied.get(identity) != link:
+    without_entry = _by_identity(new)
+    for index, (identity, old_link) in enumerate(from_entries):
+        if identity in without_entry:
+            new_link = without_entry.pop(identity)
+            entries.append(carry_over(old_entries[index], old_link, new_link, ("links", index)))
+
+    # A link between switches gets an entry, unless a short form already creates it.
+    links_by_endpoint = defaultdict[str, list[LinkData]](list)
+    for identity, link in without_entry.items():
+        endpoint = split_end(_interface_end(link)).node
+        if endpoint:
+            links_by_endpoint[endpoint].append(link)
+        elif from_short_forms.get(identity) != link:
             entries.append(link)
-    nodes = dict(written.get("nodes") or {})
-    implied_fingerprints = set(map(fingerprint, implied.values()))
-    for name, links in by_node.items():
-        if name in nodes and any(fingerprint(link) not in implied_fingerprints for link in links):
-            nodes[name], long_links = _with_bridge_keys(nodes[name], links, prefers_keys=not listed)
+
+    # An endpoint with a changed link gets `bridge` keys where they fit, and entries for the rest.
+    nodes = dict(file.get("nodes") or {})
+    unchanged = set(map(fingerprint, from_short_forms.values()))
+    for name, links in links_by_endpoint.items():
+        if name in nodes and any(fingerprint(link) not in unchanged for link in links):
+            nodes[name], long_links = _with_bridge_keys(nodes[name], links, prefers_keys=not old_entries)
             entries += long_links
-    return _with_sections(written, nodes, entries, had_links=bool(listed))
+    return _with_sections(file, nodes, entries, had_links=bool(old_entries))
 
 
-def _with_sections(written: Data, nodes: Data, entries: list[Any], *, had_links: bool) -> Data:
+def _with_sections(file: Data, nodes: Data, entries: list[Any], *, had_links: bool) -> Data:
     """Return a copy of the file's data with these nodes, and with these entries under `links`."""
-    result = {**written, "nodes": nodes} if nodes else dict(written)
+    result = {**file, "nodes": nodes} if nodes else dict(file)
     if entries:
-        is_single = len(entries) == 1 and isinstance(written.get("links"), dict)
+        is_single = len(entries) == 1 and isinstance(file.get("links"), dict)
         result["links"] = entries[0] if is_single else entries
     elif had_links:
         del result["links"]
     return result
 
 
-def _interface_end(link: Data) -> str:
-    return next((str(end) for end in link["ends"] if ":" in end), "")
+def _interface_end(link: LinkData) -> str:
+    """Return the end that has the form 'node:interface', or '' if the link has none."""
+    return next((end for end in link["ends"] if ":" in end), "")
 
 
-def _endpoint_of(link: Data) -> str:
-    return split_end(_interface_end(link)).node
-
-
-def _identities(links: list[Data]) -> list[_Identity]:
-    """Give each link a name, and a number that tells it from parallel links.
+def _by_identity(links: list[LinkData]) -> dict[_Identity, LinkData]:
+    """Give each link a name, and a number that tells it from parallel links. The order stays.
 
     An interface has only one link, which stays the same link if it leads to another bridge.
     """
     counts = Counter[str]()
-    identities = []
+    by_identity = {}
     for link in links:
         name = _interface_end(link) or with_link_number(" ".join(sorted(link["ends"])), link.get("number", 1))
-        identities.append((name, counts[name]))
+        by_identity[name, counts[name]] = link
         counts[name] += 1
-    return identities
+    return by_identity
 
 
-def _with_bridge_keys(node: Data, links: list[Data], *, prefers_keys: bool) -> tuple[Data, list[Data]]:
+def _with_bridge_keys(
+    node: Data, links: list[LinkData], *, prefers_keys: bool
+) -> tuple[Data, list[LinkData]]:
     """Return the node with `bridge` keys for its links, and the links that need an entry under `links`."""
     interfaces = dict(node.get("interfaces") or {})
     has_interface_keys = any(KEY in interface for interface in interfaces.values())
