@@ -142,19 +142,6 @@ def _allows_other_macs(interface: Interface, own_mac: str) -> bool:
     return not interface.port_security or any(pair.mac not in (None, own_mac) for pair in interface.allowed)
 
 
-def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Map each interface to the IP addresses that only this interface may use.
-
-    Each address is a pair (IP version, address as an integer).
-    """
-    endpoints = topology.endpoints()
-    shared = shared_ranges(endpoints.items())
-    return {
-        end: exclusive_addresses(end, map(host_range, interface.ip), shared.get(interface.network, ()))
-        for end, interface in endpoints.items()
-    }
-
-
 SharedRanges = Sequence[tuple[str, Range]]
 """The additional IP prefixes that interfaces may use, as (interface name, prefix) pairs."""
 
@@ -182,3 +169,13 @@ def exclusive_addresses(
             continue
         exclusive.append((prefix.version, prefix.address))
     return tuple(exclusive)
+
+
+def endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:
+    """Map each declared IP address in a network to the name of its endpoint."""
+    ends = {}
+    for end, interface in topology.endpoints().items():
+        if interface.network == network:
+            for text in interface.ip:
+                ends[strip_prefix_length(text)] = end
+    return ends

@@ -6,7 +6,6 @@ This module keeps an in-memory replica, runs transactions, and explains connecti
 from __future__ import annotations
 
 import json
-import logging
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -44,8 +43,6 @@ from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX
-
-LOG = logging.getLogger(__name__)
 
 MAX_BACKOFF_MS = 2000
 """The maximum delay between attempts to reconnect. The default of the ovs library is 8 seconds."""

@@ -18,7 +18,13 @@ from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import LabFault
-from vswitchctl.lab.wiring import ensure_bridge, nic_mac, open_network_namespace, run_in_namespace
+from vswitchctl.lab.wiring import (
+    device_index,
+    ensure_bridge,
+    nic_mac,
+    open_network_namespace,
+    run_in_namespace,
+)
 
 
 class _Uplink(NamedTuple):
@@ -101,11 +107,6 @@ def _switch_name(number: int) -> str:
     return f"switch{number}"
 
 
-def _index(links: IPRoute, name: str) -> int:
-    (index,) = links.link_lookup(ifname=name)
-    return int(index)
-
-
 def _is_device_missing(device: str) -> bool:
     with IPRoute() as links:
         return not links.link_lookup(ifname=device)
@@ -127,14 +128,14 @@ def _create_veth_pair(uplink: _Uplink, mtu: int, port_namespace: int) -> None:
             address=uplink.mac,
             peer={"ifname": uplink.port, "net_ns_fd": port_namespace, "mtu": mtu},
         )
-        links.link("set", index=_index(links, uplink.device), state="up")
+        links.link("set", index=device_index(links, uplink.device), state="up")
 
 
 def _plug_port(port: str, switch: str) -> None:
     with IPRoute() as links:
         # Skip the port if it is missing, which happens while its lab host is powered off.
         for index in links.link_lookup(ifname=port):
-            links.link("set", index=index, master=_index(links, switch), state="up")
+            links.link("set", index=index, master=device_index(links, switch), state="up")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
                 # Disable checksum offload, because a userspace datapath needs complete checksums.
                 kernel.set_tx_checksum(any_socket.fileno(), port, False)
@@ -143,7 +144,7 @@ def _plug_port(port: str, switch: str) -> None:
 def _unplug_ports(ports: Sequence[str]) -> None:
     with IPRoute() as links:
         for port in ports:
-            links.link("set", index=_index(links, port), state="down")
+            links.link("set", index=device_index(links, port), state="down")
 
 
 def _list_down_devices() -> frozenset[str]:

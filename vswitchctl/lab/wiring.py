@@ -187,10 +187,10 @@ def _devices(host: LabHost) -> dict[Wire, str]:
 
 def _set_link_down(wire: Wire, host: LabHost) -> None:
     with IPRoute() as links:
-        links.link("set", index=_index(links, _port_name(wire, host)), state="down")
+        links.link("set", index=device_index(links, _port_name(wire, host)), state="down")
 
 
-def _index(links: IPRoute, name: str) -> int:
+def device_index(links: IPRoute, name: str) -> int:
     (index,) = links.link_lookup(ifname=name)
     return int(index)
 
@@ -199,7 +199,7 @@ def ensure_bridge(links: IPRoute, name: str, addresses: Sequence[str]) -> None:
     """Create a Linux bridge if it is missing, set the bridge up and assign its addresses."""
     if not links.link_lookup(ifname=name):
         links.link("add", ifname=name, kind="bridge", br_stp_state=0, br_mcast_snooping=0)
-    index = _index(links, name)
+    index = device_index(links, name)
     links.link("set", index=index, state="up")
     for address in addresses:
         links.addr("replace", index=index, address=address)
@@ -244,11 +244,11 @@ def _configure(host: LabHost, management_prefix: int) -> None:
     PING_GROUPS.write_text("0 2147483647")
     with IPRoute() as links:
         for device in ("lo", *_devices(host).values()):
-            links.link("set", index=_index(links, device), state="up")
-        management = _index(links, host.management_device)
+            links.link("set", index=device_index(links, device), state="up")
+        management = device_index(links, host.management_device)
         links.addr("replace", index=management, address=f"{host.management}/{management_prefix}")
         if host.configured and host.address is not None:
-            links.addr("replace", index=_index(links, host.device), address=host.address)
+            links.addr("replace", index=device_index(links, host.device), address=host.address)
             for to, via in host.routes:
                 links.route("replace", dst=to, gateway=via)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
@@ -262,7 +262,7 @@ def _plug(host: LabHost) -> None:
         for wire, bridge in bridges.items():
             # Skip the port if it is missing, which happens while its lab host is powered off.
             for port in links.link_lookup(ifname=_port_name(wire, host)):
-                links.link("set", index=port, master=_index(links, bridge), state="up")
+                links.link("set", index=port, master=device_index(links, bridge), state="up")
 
 
 def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from vswitchctl.model.state.conntrack import UNREPLIED, Connection, Ends, canonical_address
+from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.runtime.memo import function_cache
 
 # The attributes at the end of a line look like ',zone=5,protoinfo=(state=ESTABLISHED)'.
@@ -125,17 +126,8 @@ def _without_parentheses(text: str) -> str:
     return text[1:-1]
 
 
-def _parse_pairs(text: str) -> dict[str, str]:
-    """Parse a list such as 'src=10.1.0.11,sport=80'."""
-    values = {}
-    for pair in text.split(","):
-        name, _, value = pair.partition("=")
-        values[name] = value
-    return values
-
-
 def _parse_tuple(text: str) -> Ends:
-    values = _parse_pairs(text)
+    values = parse_pairs(text)
     icmp = None
     if "type" in values:
         icmp = (
@@ -176,7 +168,7 @@ def _parse_state(protoinfo: str) -> str:
     """
     if not protoinfo:
         return ""
-    values = _parse_pairs(_without_parentheses(protoinfo))
+    values = parse_pairs(_without_parentheses(protoinfo))
     names = ("state", "state_orig", "state_reply")
     states = list(dict.fromkeys(values[name] for name in names if name in values))
     for state in states:

@@ -1,4 +1,4 @@
-"""Format the value of a match field in the syntax of ovs-fields(7)."""
+"""Format the value of a match field in the syntax of ovs-fields(7), and split a list of such fields."""
 
 from __future__ import annotations
 
@@ -134,3 +134,12 @@ def entry_text(entry: bytes) -> tuple[Field, str]:
     value = int.from_bytes(numbers[: field.length], "big")
     mask = int.from_bytes(numbers[field.length :], "big") if is_masked else field.full
     return field, value_text(field, value, mask)
+
+
+def parse_pairs(text: str) -> dict[str, str]:
+    """Split a list such as 'nw_src=10.1.0.11,tp_src=80' into the value of each name."""
+    values = {}
+    for pair in text.split(","):
+        name, _, value = pair.partition("=")
+        values[name] = value
+    return values

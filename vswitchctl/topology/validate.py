@@ -9,6 +9,7 @@ from itertools import chain
 from typing import Final
 
 from vswitchctl.feature import load_hooks
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import ALL_SECTIONS, LAYOUT, derived
 from vswitchctl.model.document.topology import list_assertions
 from vswitchctl.model.entity_id import Section, entity_id
@@ -42,7 +43,6 @@ from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.short_forms import expand
-from vswitchctl.model.concerns import Concern, concerning
 
 StandaloneNodes = Callable[[Topology], Iterable[str]]
 """Returns the names of the nodes that were added to a topology outside its file."""
@@ -288,16 +288,14 @@ def validate(
     return sort_findings(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
 
 
-def validate_submitted(
-    topology: Topology, place: Callable[[Path], Place] = lambda _: Place("topology")
-) -> tuple[Finding, ...]:
+def validate_submitted(topology: Topology) -> tuple[Finding, ...]:
     """Return the errors and warnings of a topology, and reuse the results for its unchanged parts.
 
     Invalid values that older releases accepted cause only a warning here. `new_value_errors` stops users from
     adding more such values.
     """
     found = _submitted_issues(topology)
-    return sort_findings(finding_at(issue, place(issue.path)) for issue in found)
+    return sort_findings(finding_at(issue, Place("topology")) for issue in found)
 
 
 def reading_warnings(document: Document) -> tuple[Finding, ...]:

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from tests.support.call_counts import calls
+from tests.support.own_addresses import own_addresses
 from tests.support.simulation.changing_site import ChangingSite, random_versions
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.cache import Items
-from vswitchctl.compiler.endpoints import mac_number, own_addresses
+from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import layout_of, list_layouts
 from vswitchctl.features.lan.gateway_layout import _find_gateways, gateways_of

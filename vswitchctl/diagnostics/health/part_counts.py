@@ -8,14 +8,13 @@ from typing import Final, get_args
 
 from vswitchctl.diagnostics.health.feature_hooks import HealthHooks
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
-from vswitchctl.diagnostics.health.underlay_layout import layout_of
+from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.diagnostics.health.vm_expectations import expected_interfaces
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.intent import Intent, nodes_at
 from vswitchctl.model.views.health import FAULTS, Health, HealthView
 from vswitchctl.model.views.status import PartCount
-from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.through_host import exits_on
 
 KINDS: Final[tuple[PartKind, ...]] = get_args(PartKind)
@@ -81,7 +80,7 @@ def _declared_parts(intent: Intent, host: str) -> Iterator[tuple[PartKind, int]]
     if needs_libvirt(topologies):
         yield "libvirt", 1
     for stored in topologies.values():
-        for uplink in layout_of(infrastructure(stored.topology), stored.home or host).uplinks.values():
+        for uplink in stored_layout(stored, host).uplinks.values():
             if uplink.host == host:
                 yield "bond" if uplink.node.bonded else "uplink", 1
         yield "vm-interface", len(expected_interfaces(stored, host))

@@ -74,6 +74,11 @@ def describe_place(place: str) -> str:
     return f"{'switch' if is_switch(place) else 'host'} {place}"
 
 
+def stored_layout(stored: Stored, host: str) -> Layout:
+    """Return the layout of a stored topology. `host` is the default host if the topology has no home."""
+    return layout_of(infrastructure(stored.topology), stored.home or host)
+
+
 @derived(*PLACEMENT)
 def layout_of(topology: Topology, home: str) -> Layout:
     """Find a topology's uplinks, its tunnel addresses, and the host of each bridge and uplink.
@@ -108,7 +113,7 @@ def layout_of(topology: Topology, home: str) -> Layout:
 def list_layouts(snapshot: HealthSnapshot) -> Iterator[tuple[Stored, Layout]]:
     """Yield each topology of this host together with its uplinks and tunnel addresses."""
     for stored in snapshot.topologies:
-        yield stored, layout_of(infrastructure(stored.topology), stored.home or snapshot.host)
+        yield stored, stored_layout(stored, snapshot.host)
 
 
 def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | None:

@@ -26,6 +26,7 @@ from vswitchctl.model.views.connections import (
     MacView,
 )
 from vswitchctl.pipeline.decode import describe
+from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
 from vswitchctl.reconcile.handle import LoopHandle
@@ -153,7 +154,7 @@ class Macs:
         if table_id(flow.key) not in TABLES:
             return None
         decoded = describe(Flow(flow.key, flow.value))
-        match = _parse_match(decoded.match_text)
+        match = parse_pairs(decoded.match_text)
         port = _PORT.search(decoded.actions_text)
         refused = table_id(flow.key) == REFUSED_MACS.id
         mac = match.get("dl_src" if refused else "dl_dst", "")
@@ -191,15 +192,6 @@ class Macs:
 def _matches_name(text: str | None, topology: str, name: str) -> bool:
     """Check whether a filter of the form NAME or TOPOLOGY/NAME matches. None matches every name."""
     return text is None or text in (name, f"{topology}/{name}")
-
-
-def _parse_match(text: str) -> dict[str, str]:
-    """Split the comma-separated match of a flow into the value of each field."""
-    match = {}
-    for part in text.split(","):
-        field, _, value = part.partition("=")
-        match[field] = value
-    return match
 
 
 def _parse_match_value(text: str) -> int | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import threading
 import time
@@ -39,8 +38,6 @@ from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink
 from vswitchctl.runtime.time_scale import scaled
-
-LOG = logging.getLogger(__name__)
 
 # The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe. All other event
 # sources are named after network namespaces. The slash prevents name collisions, because a namespace name

@@ -10,7 +10,11 @@ from operator import attrgetter
 from vswitchctl.diagnostics.health.check import Check, infrastructure_subject
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, describe_place, layout_of
+from vswitchctl.diagnostics.health.underlay_layout import (
+    UplinkPlace,
+    describe_place,
+    stored_layout,
+)
 from vswitchctl.diagnostics.health.uplinks import observe_uplinks, uplink_blocks, uplink_view
 from vswitchctl.diagnostics.inventory.mac_table import Macs
 from vswitchctl.features.lan.bpdus import find_bpdu_ports, report_bpdus
@@ -27,7 +31,6 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.connections import MacQuery, MacView
 from vswitchctl.model.views.health import Health
-from vswitchctl.topology.queries.infrastructure import infrastructure
 
 _UPLINK_FAULTS = {
     LinkState.NO_CARRIER: "uplink {name} of {place} has no carrier",
@@ -91,7 +94,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
 
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:
     yield "gateway", len(gateways_of(stored.topology, host, stored.home))
-    layout = layout_of(infrastructure(stored.topology), stored.home or host)
+    layout = stored_layout(stored, host)
     paths = select_paths(replace(stored, failed=frozenset()), layout, host)
     yield "vlan", len({(path.uplink.name, path.network) for path in paths})
 

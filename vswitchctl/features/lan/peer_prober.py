@@ -13,7 +13,7 @@ from pathlib import Path as FilePath
 from typing import Final, NamedTuple
 
 from openflow_apps.lan.vlan_probe import notice, receiving_station, token_of
-from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
+from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, stored_layout
 from vswitchctl.features.lan.fault_location import find_missed_uplinks, find_own_faults
 from vswitchctl.features.lan.health_vlans import is_compiled, select_all_paths
 from vswitchctl.features.lan.peer_reach import REACH, SILENT_VLANS, Path, Reach, Survey, survey_paths
@@ -247,7 +247,7 @@ def _list_subjects(host: str, snapshot: Snapshot) -> Iterator[_Subject]:
     names = {topology for topology, _, _ in snapshot.last_pass.desired.lan_uplinks.values()}
     for name in sorted(names & intent.keys()):
         stored = intent[name]
-        layout = layout_of(infrastructure(stored.topology), stored.home or host)
+        layout = stored_layout(stored, host)
         paths = select_all_paths(stored, layout, host)
         for uplink in layout.uplinks.values():
             if uplink.place != host or ovs is None or uplink.port not in ovs.ofports:

@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.endpoints import endpoints_by_address, mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import ZONES
 from vswitchctl.compiler.port_masks import port_masks
@@ -20,7 +20,6 @@ from vswitchctl.features.acl.compile_rules import PROTOCOLS
 from vswitchctl.features.routing.compile_routers import declared_macs, declared_macs_in
 from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, SwitchNat
 from vswitchctl.model.topology import Router, Topology
@@ -69,7 +68,7 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
     A next hop on the physical LAN is yielded once for each uplink to that LAN.
     """
     names = group_routers_by_outside_network(topology).get(network, ())
-    ends = _endpoints_by_address(topology, network) if names else {}
+    ends = endpoints_by_address(topology, network) if names else {}
     shared_macs = declared_macs_in(topology, network)
     for name in names:
         router = topology.routers[name]
@@ -84,15 +83,6 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
             onward = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
             for uplink in uplinks_of(topology, network):
                 yield OuterHop(name, mac, onward, uplink, asked=via not in macs, owner=owner)
-
-
-def _endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:
-    ends = {}
-    for end, interface in topology.endpoints().items():
-        if interface.network == network:
-            for text in interface.ip:
-                ends[strip_prefix_length(text)] = end
-    return ends
 
 
 class LanAddresses(NamedTuple):

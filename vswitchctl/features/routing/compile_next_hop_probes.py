@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
-from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.endpoints import endpoints_by_address, mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.features.routing.compile_routers import (
     OutsideHop,
@@ -15,7 +15,6 @@ from vswitchctl.features.routing.compile_routers import (
     declared_macs,
 )
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.ip_numbers import ADDRESS_BITS
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
@@ -100,19 +99,10 @@ class NextHopProbes:
     def _at_endpoint(self, probe: NextHopProbe, via: str) -> Iterator[NextHopProbe]:
         """Yield the probes for a next hop that is the declared address of an endpoint."""
         if probe.network not in self._endpoints_by_network:
-            self._endpoints_by_network[probe.network] = self._endpoints(probe.network)
+            self._endpoints_by_network[probe.network] = endpoints_by_address(self._topology, probe.network)
         end = self._endpoints_by_network[probe.network].get(via)
         if end is not None:
             yield from self._at_port_towards(probe, end, mac_number(self._topology.endpoint_mac(end)))
-
-    def _endpoints(self, network: str) -> dict[str, str]:
-        """Map each declared IP address in a network to the name of its endpoint."""
-        ends = {}
-        for end, interface in self._topology.endpoints().items():
-            if interface.network == network:
-                for text in interface.ip:
-                    ends[strip_prefix_length(text)] = end
-        return ends
 
     def _at_port_towards(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
         """Yield a copy of `probe` for each local bridge that connects to the endpoint or uplink `end`.

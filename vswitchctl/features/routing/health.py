@@ -11,7 +11,7 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, infrastructure_subject
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.diagnostics.health.underlay_layout import layout_of
+from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.routing.compile_routers import outside_hops
@@ -27,7 +27,6 @@ from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import Blockage, Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.routing import next_hop_network
 
 
@@ -185,7 +184,7 @@ def _list_local_addresses(stored: Stored, host: str) -> set[tuple[str, str]]:
 def _declared_parts(stored: Stored, host: str) -> Iterator[tuple[PartKind, int]]:
     """Count the next hops behind this host's uplinks, and those that are endpoints on this host."""
     topology = stored.topology
-    uplinks = layout_of(infrastructure(topology), stored.home or host).uplinks
+    uplinks = stored_layout(stored, host).uplinks
     routes = [
         (name, next_hop_network(topology, router, route), route)
         for name, router in topology.routers.items()

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Link, LinuxBridge, Node, Topology
 from vswitchctl.topology.object_reuse import is_equal_in_order
-
-T = TypeVar("T")
 
 
 def infrastructure_links(topology: Topology) -> list[Link]:

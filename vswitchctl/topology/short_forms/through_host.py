@@ -10,6 +10,7 @@ from typing import Any, Final
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.nodes import SEPARATE
 from vswitchctl.model.document.placement import HOME
+from vswitchctl.topology.editing.matching import as_list
 from vswitchctl.topology.loading.empty_values import is_empty
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
@@ -172,14 +173,14 @@ def _choose_bridge(bridges: HostBridges, router: MarkedDict) -> str:
 def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> list[AnyNetwork]:
     """Return the IPv4 transit subnet, followed by the IPv6 one if the router has an IPv6 gateway."""
     transits = _derive_transits(seed)
-    for text in _items(router.get("transit")):
+    for text in as_list(router.get("transit")):
         subnet = _parse_transit(text)
         transits[subnet.version] = subnet
     networks = dict(expansion.entries("networks"))
     inside_networks = [
-        networks[name] for name in map(str, _items(router.get("networks"))) if name in networks
+        networks[name] for name in map(str, as_list(router.get("networks"))) if name in networks
     ]
-    inside_subnets = [text for network in inside_networks for text in _items(network.get("subnets"))]
+    inside_subnets = [text for network in inside_networks for text in as_list(network.get("subnets"))]
     for text in inside_subnets:
         with suppress(ValueError):  # The network reports its malformed subnet itself.
             used = ip_network(str(text))
@@ -189,7 +190,9 @@ def _choose_transits(expansion: Expansion, seed: str, router: MarkedDict) -> lis
                     f"the transit subnet {transits[used.version]} overlaps the router's subnet {used}",
                     "give the key 'transit' an unused subnet, such as 172.31.255.0/30",
                 )
-    has_ipv6 = any(":" in str(text) for network in inside_networks for text in _items(network.get("gateway")))
+    has_ipv6 = any(
+        ":" in str(text) for network in inside_networks for text in as_list(network.get("gateway"))
+    )
     return list(transits.values()) if has_ipv6 else [transits[4]]
 
 
@@ -221,7 +224,7 @@ def _written_routes(router: MarkedDict, transits: list[AnyNetwork], mac: str) ->
     place = router.places.get("routes", router.place)
     routes = MarkedList(place)
     defaults = [text for subnet in transits for text in DEFAULT_ROUTES[subnet.version]]
-    for number, route in enumerate(_items(written)):
+    for number, route in enumerate(as_list(written)):
         if isinstance(route, MarkedDict) and str(route.get("to")).strip().lower() in defaults:
             message = "a router with 'through_host' already has a default route, which leads to the host"
             raise _Refused("routes", message, "remove the default route")
@@ -251,10 +254,3 @@ def _leading_to_host(route: MarkedDict, transits: list[AnyNetwork], mac: str) ->
     for key, value in (("via", str(transit[_HOST_OFFSET])), ("mac", mac), ("through_host", True)):
         completed.put(key, value, route.places["to"])
     return completed
-
-
-def _items(value: object) -> list[Any]:
-    """Return the items of a key that takes one value or a list."""
-    if value is None:
-        return []
-    return list(value) if isinstance(value, list) else [value]

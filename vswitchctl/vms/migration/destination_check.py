@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.doctor.host_facts import device_mtus
-from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, layout_of
+from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, stored_layout
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.entity_id import Section, split_entity
@@ -24,7 +24,6 @@ from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.model.views.health import Health, HealthView, ReadHealth
 from vswitchctl.model.views.inventory import HostView
 from vswitchctl.topology.graph.physical_lans import networks_of as carried_by
-from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.queries.routing import networks_of
 from vswitchctl.vms.migration.lost_networks import find_lost_networks, limits_packet_size
 from vswitchctl.vms.migration.pending_rollbacks import PendingRollbacks
@@ -201,7 +200,7 @@ def read_uplink_mtus(intent: Intent, host: str) -> dict[str, int]:
 
 
 def _uplinks_on(stored: Stored, host: str) -> Iterator[UplinkPlace]:
-    uplinks = layout_of(infrastructure(stored.topology), stored.home or host).uplinks
+    uplinks = stored_layout(stored, host).uplinks
     return (uplink for uplink in uplinks.values() if uplink.place == host)
 
 

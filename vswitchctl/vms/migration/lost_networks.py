@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from vswitchctl.diagnostics.health.underlay_layout import layout_of
+from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.features.lan.health_vlans import select_paths
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import LINK, Health, HealthView
 from vswitchctl.topology.graph.failed_tunnels import failed_in_network
-from vswitchctl.topology.queries.infrastructure import infrastructure
 
 
 def find_lost_networks(stored: Stored, host: str, health: Iterable[HealthView]) -> dict[str, HealthView]:
@@ -47,7 +46,7 @@ def _find_missing_vlans(
         return
     unblocked_peers = defaultdict[str, set[str]](set)
     detoured = set()
-    for path in select_paths(stored, layout_of(infrastructure(stored.topology), stored.home or host), host):
+    for path in select_paths(stored, stored_layout(stored, host), host):
         unblocked_peers[path.network].add(path.peer.host)
         if failed_in_network(path.uplink.name, path.network) in stored.failed:
             detoured.add(path.network)

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.own_addresses import own_addresses
 from vswitchctl.compiler.cache import Cache
 from vswitchctl.compiler.endpoints import (
     all_endpoints,
     has_undeclared_macs,
     link_local,
     mac_number,
-    own_addresses,
 )
 from vswitchctl.compiler.inputs import LAYOUT
 from vswitchctl.features.port_security.compile import port_security

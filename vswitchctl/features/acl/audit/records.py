@@ -21,6 +21,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, MAX_ENTRIES, PORT, REPLY, Denial
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.decode import describe
+from vswitchctl.pipeline.field_text import parse_pairs
 
 _ICMP_NAMES: Final = {(f.ETH_TYPE_IPV4, f.PROTO_ICMP): "icmp", (f.ETH_TYPE_IPV6, f.PROTO_ICMPV6): "icmpv6"}
 
@@ -93,18 +94,9 @@ class Record(BaseModel):
         )
 
 
-def _match_fields(flow_key: bytes) -> dict[str, str]:
-    """Return the match of a flow as text, by the name of each field."""
-    match = {}
-    for term in describe(Flow(flow_key, b"")).match_text.split(","):
-        name, _, value = term.partition("=")
-        match[name] = value
-    return match
-
-
 def _decode_entry(flow_key: bytes, count: int, dns_name: str = "") -> AuditEntryView:
     """Read an entry from the match of a learned flow, whose metadata `pipeline/audit_key.py` defines."""
-    match = _match_fields(flow_key)
+    match = parse_pairs(describe(Flow(flow_key, b"")).match_text)
     key = int(match[f.METADATA.name], 0)
     ethertype = int(match[f.ETH_TYPE.name], 0)
     port = (key & PORT.mask) >> PORT.offset
