@@ -52,15 +52,13 @@ ALLOWED_PATCHES = {
         "builtins.input",
         "sys.argv",
         "sys.path",
+        "time.monotonic",
+        "time.perf_counter",
         "time.sleep",
+        "time.time",
     },
-    "vswitchctl/topology/formats/mininet_import/side_effects.py": {
-        "builtins",
-        "io",
-        "os",
-        "shutil",
-        "subprocess",
-    },
+    "vswitchctl/topology/formats/mininet_import/scratch_files.py": {"builtins", "io", "os", "shutil"},
+    "vswitchctl/topology/formats/mininet_import/side_effects.py": {"os", "subprocess"},
 }
 """A patch needs a defect or a measurement as its reason, and its library needs an upper version bound."""
 

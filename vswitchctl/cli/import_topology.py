@@ -249,8 +249,8 @@ def import_mininet(
 ) -> None:
     """Create a topology file from a Mininet script.
 
-    The command needs Mininet's Python package but no root, and starts no network. It lists everything that
-    it could not carry over.
+    The command needs Mininet's Python package but no root, and starts no network. The file describes the
+    script's set-up, and notes say where that ends and what was not carried over.
 
     It runs the script with your permissions, and records shell commands instead of running them. This is not
     a sandbox, so import only scripts that you trust.

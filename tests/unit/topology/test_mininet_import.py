@@ -2,41 +2,27 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import socket
-import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
 from textwrap import dedent
-from typing import Any, NamedTuple
+from typing import Any
+from unittest.mock import ANY
 
 import pytest
-import yaml
 
-from tests.support.daemon import forked
+from tests.support.mininet_labs.importing import FIRST_LINE, IMPORTS, imported, refusal, script
 from vswitchctl.errors import UserError
 from vswitchctl.topology import load
 from vswitchctl.topology.formats.graph_import import import_graph
 from vswitchctl.topology.formats.mininet_import import installed
-from vswitchctl.topology.formats.mininet_import.commands import interpret_commands
 from vswitchctl.topology.formats.mininet_import.conversion import Control, convert
-from vswitchctl.topology.formats.mininet_import.recording import Command, Port, Recording, Switch
+from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Step, Switch
+from vswitchctl.topology.formats.mininet_import.set_up import SetUp
 
 APP = "unix:/home/lab/.vswitchctl/app.sock"
-
-IMPORTS = """\
-import os, shutil, socket, subprocess, sys, time
-from mininet.cli import CLI
-from mininet.link import TCLink
-from mininet.net import Mininet
-from mininet.node import CPULimitedHost, RemoteController
-from mininet.nodelib import NAT
-from mininet.topo import SingleSwitchTopo, Topo
-from mininet.util import quietRun
-"""
-FIRST_LINE = len(IMPORTS.splitlines()) + 1
 
 PAIR = """\
 from mininet.topo import Topo
@@ -49,44 +35,11 @@ topos = {"pair": Pair}
 """
 
 
-class Result(NamedTuple):
-    nodes: dict[str, Any]
-    links: list[dict[str, Any]]
-    notes: str
-
-    def interface(self, name: str) -> dict[str, Any]:
-        return self.nodes[name.partition("-")[0]]["interfaces"][name]
-
-
 @pytest.fixture(autouse=True)
 def in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", "/home/lab")
-
-
-def script(body: str) -> str:
-    Path("lab.py").write_text(IMPORTS + dedent(body).lstrip("\n"))
-    return "lab.py"
-
-
-def call(*arguments: str) -> subprocess.CompletedProcess[str]:
-    return forked.run(["import", "mininet", *arguments], dict(os.environ), Path.cwd(), timeout=120)
-
-
-def imported(*arguments: str) -> Result:
-    done = call(*arguments)
-    assert done.returncode == 0, done.stderr
-    Path("lab.yaml").write_text(done.stdout)
-    load(Path("lab.yaml")).require()
-    data = yaml.safe_load(done.stdout)
-    return Result(data["nodes"], data["links"], done.stderr)
-
-
-def refusal(*arguments: str) -> str:
-    done = call(*arguments)
-    assert (done.returncode, done.stdout) == (1, ""), done.stderr
-    assert "Traceback" not in done.stderr
-    return done.stderr
+    monkeypatch.setenv("SHELL", "/bin/sh")
 
 
 def test_a_script_keeps_its_names_numbers_and_link_parameters() -> None:
@@ -184,11 +137,12 @@ def test_a_script_changes_nothing_and_all_that_is_left_out_is_listed() -> None:
         "a node outside a namespace, such as one for NAT, and its links (nat0)",
         "link parameters, which Mininet also ignores without TCLink",
         "static ARP entries",
-        "the state 'down'",
         "the ping test",
         f"everything after lab.py:{FIRST_LINE + 21}, where the script failed with ConnectionRefusedError",
     ):
         assert f"not carried over: {thing}" in notes
+    assert f"ends before lab.py:{FIRST_LINE + 18}, where the script sets the link h1--s1 down" in notes
+    assert not Path("plots/new.txt").exists()
 
 
 def test_the_commands_of_hosts_become_a_shell_script() -> None:
@@ -203,12 +157,16 @@ def test_the_commands_of_hosts_become_a_shell_script() -> None:
     """)
     assert "add --commands FILE" in imported(lab).notes
     result = imported(lab, "--commands", "lab.sh")
-    lines = [shlex.split(line) for line in Path("lab.sh").read_text().splitlines() if line[0] != "#"]
-    assert [[word for word in words if word not in ("bash", "-c")][3:] for words in lines] == [
-        ["h1", "echo 'it' >/tmp/early"],
-        ["s1", "is_connected=true"],
-        ["h2", "iperf -s", "&"],
-        ["h1", f"arp -s 10.0.0.2 {result.interface('h2-eth0')['mac']}"],
+    steps = Path("lab.sh").read_text().rpartition("\n\n")[2]
+    here = str(Path.cwd())
+    assert [shlex.split(line) for line in steps.splitlines()] == [
+        ["shell", "h1", here],
+        ["run", "h1", "echo 'it' >/tmp/early"],
+        ["ovs-vsctl", "wait-until", "controller", "s1", "is_connected=true"],
+        ["shell", "h2", here],
+        ["spawn", ANY, "h2", here, "setsid", "--", "iperf", "-s"],
+        ["run", "h1", f"arp -s 10.0.0.2 {result.interface('h2-eth0')['mac']}"],
+        ["leave", "nothing"],
     ]
     assert "disable_ipv6=1' (s1)" in result.notes
     assert "iperf" not in result.notes
@@ -395,7 +353,12 @@ def recorded(*commands: str, switch: Switch | None = None) -> Recording:
     ]
     lines = ("h1 ifconfig h1-eth0 10.0.0.1/8 up", "h2 ifconfig h2-eth0 10.0.0.2/8 up", *commands)
     switches = {"s1": switch or Switch("1", "", "controller", "")}
-    return Recording(["h1", "h2"], switches, links, [Command(*line.split(" ", 1)) for line in lines])
+    return Recording(["h1", "h2"], switches, links, [Step(*line.split(" ", 1)) for line in lines])
+
+
+def addressing(set_up: SetUp) -> tuple[list[str], dict[str, str]]:
+    host = set_up.hosts["h1"]
+    return host.devices["h1-eth0"].addresses, {to: route.via for to, route in host.routes.items()}
 
 
 def converted(recording: Recording, controller: str = "") -> tuple[Any, str]:
@@ -409,6 +372,7 @@ def converted(recording: Recording, controller: str = "") -> tuple[Any, str]:
         ("ifconfig h1-eth0 192.168.1.5", ["192.168.1.5/24"], {}),
         ("ifconfig h1-eth0 down; ifconfig h1-eth0 10.1.0.5 netmask 255.255.0.0 up", ["10.1.0.5/16"], {}),
         ("ifconfig h1-eth0 0", [], {}),
+        ("ip route add default via 10.0.0.9; ifconfig h1-eth0 10.0.0.5/8", ["10.0.0.5/8"], {}),
         ("ifconfig h1-eth0 inet6 add fd00::1/64", ["10.0.0.1/8", "fd00::1/64"], {}),
         ("ip addr flush dev h1-eth0 && sudo ip a add 10.2.0.1/24 dev h1-eth0", ["10.2.0.1/24"], {}),
         ("ip addr del 10.0.0.1/8 dev h1-eth0 2>/dev/null; ip link set dev h1-eth0 up", [], {}),
@@ -421,15 +385,20 @@ def test_commands_that_address_a_host_are_carried_over(
     command: str, addresses: list[str], routes: dict[str, str]
 ) -> None:
     recording = recorded(f"h1 {command}")
-    hosts, remaining = interpret_commands(recording)
-    assert (hosts["h1"].addresses["h1-eth0"], hosts["h1"].routes) == (addresses, routes)
-    assert (remaining, recording.omitted) == ([], {})
+    set_up = SetUp(recording)
+    assert addressing(set_up) == (addresses, routes)
+    assert (set_up.remaining, recording.omitted) == ([], {})
 
 
 @pytest.mark.parametrize(
     "command",
     [
-        "ifconfig h1-eth0 mtu 9000",
+        "ifconfig h1-eth0 txqueuelen 9000",
+        "ifconfig br0 up",
+        "ip route del 10.0.0.0/8",
+        "test -e flag && ifconfig h1-eth0 0",
+        "if false; then true; ifconfig h1-eth0 0; fi",
+        "echo ';' ifconfig h1-eth0 0",
         "ifconfig h1-eth0 no address/8 up",
         "ip addr add 10.5.0.1/24 dev h1-eth0.100",
         "ip route add 11.0.0.0/8 via 10.0.0.9 table 2",
@@ -438,9 +407,9 @@ def test_commands_that_address_a_host_are_carried_over(
 )
 def test_another_command_is_listed_and_changes_nothing(command: str) -> None:
     recording = recorded(f"h1 {command}")
-    hosts, remaining = interpret_commands(recording)
-    assert (hosts["h1"].addresses["h1-eth0"], hosts["h1"].routes) == (["10.0.0.1/8"], {})
-    assert remaining == [Command("h1", command)]
+    set_up = SetUp(recording)
+    assert addressing(set_up) == (["10.0.0.1/8"], {})
+    assert set_up.remaining == [Step("h1", command)]
 
 
 def test_ovs_vsctl_can_set_the_controller_and_the_versions() -> None:
@@ -498,6 +467,43 @@ def test_an_app_that_runs_tc_learns_that_the_daemon_restores_the_qdiscs() -> Non
         port.shaping = {"bw": "100"}
     assert "runs tc or sets queues on a link, delete that key there (h1--s1)" in converted(recording)[1]
     assert "runs tc" not in converted(recorded())[1]
+
+
+@pytest.mark.parametrize(("delay", "queue"), [("0ms", 20), ("10ms", 12)])
+def test_a_queue_has_no_room_for_the_packets_that_mininet_delays(delay: str, queue: int) -> None:
+    recording = recorded()
+    for port in recording.links[0]:
+        port.shaping = {"bw": "10", "delay": delay, "max_queue_size": "20"}
+    assert converted(recording)[0].links[0].emulate.queue == queue
+
+
+def test_a_learning_switch_has_no_port_security_and_a_host_keeps_its_mtu() -> None:
+    topology, _ = converted(recorded("h1 ifconfig h1-eth0 mtu 9000", switch=Switch("1", "", "learning", "")))
+    interfaces = [topology.nodes[host].interfaces[f"{host}-eth0"] for host in ("h1", "h2")]
+    assert [(each.mtu, each.port_security) for each in interfaces] == [(9000, False), (1500, False)]
+
+
+def test_each_vlan_of_a_learning_switch_becomes_a_network() -> None:
+    commands = ("h1 vconfig add h1-eth0 10; ifconfig h1-eth0.10 up", "s1 ovs-vsctl set port s1-eth2 tag=10")
+    nodes = converted(recorded(*commands, switch=Switch("1", "", "learning", "", is_standalone=True)))[
+        0
+    ].nodes
+    interfaces = nodes["h1"].interfaces | nodes["h2"].interfaces
+    networks = {name: interface.network for name, interface in interfaces.items()}
+    assert networks == {"h1-eth0": "lan", "h1-eth0.10": "lan-vlan10", "h2-eth0": "lan-vlan10"}
+
+
+@pytest.mark.parametrize(
+    ("command", "forwarding"),
+    [
+        ("s1 ovs-vsctl set port s1-eth1 trunks=10,20", "learning"),
+        ("s1 ovs-vsctl set port s1-eth1 tag=10", "controller"),
+        ("h1 ip link add link h1-eth0 name blue type vlan id 10", "learning"),
+    ],
+)
+def test_other_vlans_are_refused(command, forwarding) -> None:
+    with pytest.raises(UserError, match="cannot carry over the VLANs"):
+        converted(recorded(command, switch=Switch("1", "", forwarding, "")))
 
 
 def test_a_port_name_that_cannot_be_kept_is_noted() -> None:

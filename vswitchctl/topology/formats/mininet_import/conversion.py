@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections import Counter
 from dataclasses import dataclass
 from ipaddress import ip_interface
@@ -14,15 +15,21 @@ from vswitchctl.model.document.controllers import controller_address
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.links import Link, numbered_port_name
 from vswitchctl.topology.formats.graph_import import Imported
-from vswitchctl.topology.formats.mininet_import.commands import Settings, interpret_commands
+from vswitchctl.topology.formats.mininet_import.host_settings import Device, Settings
+from vswitchctl.topology.formats.mininet_import.notes import write_notes
 from vswitchctl.topology.formats.mininet_import.pruning import load_without_refused_values
 from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Switch
 from vswitchctl.topology.formats.mininet_import.remote_controllers import complete_address
+from vswitchctl.topology.formats.mininet_import.replay import commands, plan_replay
+from vswitchctl.topology.formats.mininet_import.set_up import SetUp, vlan_refusal
 from vswitchctl.topology.formats.mininet_import.shaping import emulation
 from vswitchctl.topology.formats.mininet_import.shell_script import write_script
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.graph.components import components
-from vswitchctl.topology.similar_names import list_some
+
+_DEFAULT_MTU: Final = 1500
+
+_CHANGES_QDISCS: Final = re.compile(r"\btc\s+(-\w+\s+)*\w+\s+(add|change|replace|del)")
 
 _KEPT_QDISCS: Final = (
     "link parameters became the key 'emulate', whose qdiscs the daemon restores. If your app runs tc or sets "
@@ -53,38 +60,36 @@ def convert(
     """Convert a recording. If the caller saves the shell script as `commands_file`, the notes say so."""
     if not recording.hosts and not recording.switches:
         raise UserError(f"the network of {file} has no hosts and no switches", "check its parameters")
-    converter = _Converter(recording, control)
+    converter = _Converter(recording, control, file, saves_commands=bool(commands_file))
     document = load_without_refused_values({"name": name, **converter.sections()}, file, recording)
-    if not commands_file:
-        for command in converter.remaining_commands:
-            recording.omit_command(command)
-    notes = [_note(text, owners) for text, owners in converter.changes.items()]
-    notes += [_note(f"not carried over: {thing}", owners) for thing, owners in recording.omitted.items()]
-    if converter.remaining_commands and commands_file:
-        notes.append(f"after 'apply' and before you start an app, run this as root: sh {commands_file} &")
-    elif converter.remaining_commands:
-        notes.append("to get the commands and ARP entries of the hosts as a script, add --commands FILE")
+    notes = dict.fromkeys(write_notes(recording, converter.set_up, converter.replay, commands_file))
     shell_script = converter.shell_script() if commands_file else ""
     return ImportedLab(document, tuple(notes), shell_script)
 
 
-def _note(text: str, owners: list[str]) -> str:
-    return f"{text} ({list_some(list(dict.fromkeys(owners)))})" if owners else text
-
-
 class _Converter:
-    def __init__(self, recording: Recording, control: Control) -> None:
+    def __init__(self, recording: Recording, control: Control, file: str, *, saves_commands: bool) -> None:
         self._recording = recording
         self._control = control
-        self._hosts, self.remaining_commands = interpret_commands(recording)
+        self._file = file
+        # A controller's bridge passes tagged frames on, so there the saved commands create the VLAN devices.
+        declares_vlans = not recording.switches or any(map(self._is_managed, recording.switches.values()))
+        self.set_up = SetUp(recording, declares_vlans=declares_vlans)
+        self.replay = plan_replay(recording, self.set_up, is_saved=saves_commands)
+        self._hosts = self.set_up.hosts
+        saved = commands(self.replay.saved) if saves_commands else []
+        self._tc_commands = [step for step in saved if _CHANGES_QDISCS.search(step.text)]
+        self._qdiscs: list[str] = []
+        self._vlans: dict[str, int] = {}
+        """Maps each interface that is in a VLAN to its tag."""
+        self._carriers: list[tuple[str, str]] = []
+        """Pairs each VLAN interface with its parent."""
         self._free_names = DeviceNames()
         self._names: dict[str, str] = {}
         self._nodes: dict[str, dict[str, Any]] = {}
         self._interfaces: dict[str, dict[str, Any]] = {}
         self._links: list[dict[str, Any]] = []
         self._link_counts: Counter[frozenset[str]] = Counter()
-        self.changes: dict[str, list[str]] = {}
-        """Maps each thing that was carried over in another form to the nodes that it concerns."""
 
     def sections(self) -> dict[str, Any]:
         self._name_nodes()
@@ -93,16 +98,20 @@ class _Converter:
         for name, settings in self._hosts.items():
             self._nodes[self._names[name]] = self._namespace(name, settings)
         for a, b in self._recording.links:
-            self._add_link(a, b)
+            down = [port.name for port in (a, b) if not self.set_up.device(port).is_up]
+            if down:
+                self._recording.omit("a link in the state 'down', with its interfaces", down[0])
+            else:
+                self._add_link(a, b)
         return {"networks": self._networks(), "nodes": self._nodes, "links": self._links}
 
     def shell_script(self) -> str:
         """Call `sections` first, which names the nodes."""
         controlled = [name for name, node in self._nodes.items() if "controller" in node]
-        return write_script(self.remaining_commands, self._names, controlled)
+        return write_script(self.replay, self._names, self._recording, controlled, self._qdiscs)
 
-    def _change(self, text: str, owner: str) -> None:
-        self.changes.setdefault(text, []).append(owner)
+    def _is_managed(self, switch: Switch) -> bool:
+        return self._control.managed or (switch.forwarding == "learning" and not self._control.controller)
 
     def _name_nodes(self) -> None:
         lengths = dict.fromkeys(self._recording.switches, IFNAME_MAX) | dict.fromkeys(self._hosts, NAME_MAX)
@@ -110,7 +119,7 @@ class _Converter:
         for name, longest in lengths.items():
             if name not in self._names:
                 self._names[name] = self._free_names.give(longest, name)
-                self._change(f"an invalid name became '{self._names[name]}'", name)
+                self._recording.remark(f"an invalid name became '{self._names[name]}'", name)
 
     def _bridge(self, name: str, switch: Switch) -> dict[str, Any]:
         if self._control.managed:
@@ -118,8 +127,8 @@ class _Converter:
                 "controllers, datapath IDs, port names and numbers, and OpenFlow versions, with --managed"
             )
             return {"kind": "bridge"}
-        if switch.forwarding == "learning" and not self._control.controller:
-            self._change(
+        if self._is_managed(switch):
+            self._recording.remark(
                 "learning switches became managed bridges, which choose their own datapath IDs and port "
                 "names and numbers. To keep those for an app, use --controller",
                 name,
@@ -133,7 +142,9 @@ class _Converter:
 
     def _controller(self, name: str, switch: Switch) -> str:
         if switch.forwarding == "nothing":
-            self._change("switches without a controller now wait for an app. Otherwise, use --managed", name)
+            self._recording.remark(
+                "switches without a controller now wait for an app. Otherwise, use --managed", name
+            )
         if not switch.controller:
             return self._control.app_socket
         address = complete_address(switch.controller)
@@ -145,36 +156,87 @@ class _Converter:
 
     def _namespace(self, name: str, settings: Settings) -> dict[str, Any]:
         if settings.forwards:
-            self._change("routers got the kind 'tun', which is a namespace that forwards packets", name)
-        routes = [{"to": to, "via": via} for to, via in settings.routes.items()]
+            self._recording.remark(
+                "routers got the kind 'tun', which is a namespace that forwards packets", name
+            )
+        routes = [{"to": to, "via": route.via} for to, route in settings.routes.items()]
         return {"kind": "tun" if settings.forwards else "namespace", "interfaces": {}, "routes": routes}
 
-    def _add_end(self, port: Port) -> str:
-        """Return the end of a link, and add its interface if it belongs to a host."""
-        node = self._names[port.node]
+    def _add_end(self, port: Port, peer: Port) -> str:
+        """Return the end of a link, and add its interfaces if it belongs to a host."""
+        device = self.set_up.device(port)
         if port.node not in self._hosts:
             if port.mac:
                 self._recording.omit("the MAC address of a switch's port", port.name)
-            return node
-        name = DeviceNames().give(IFNAME_MAX, port.name[-IFNAME_MAX:])
-        if name != port.name:
-            self._change(f"an invalid name became '{name}'", port.name)
-        interface: dict[str, Any] = {"ip": list(dict.fromkeys(self._hosts[port.node].addresses[port.name]))}
-        if port.mac:
-            interface["mac"] = ":".join(byte.zfill(2) for byte in port.mac.split(":"))
-        # Such a host sends from addresses that the interface does not declare.
-        if len(self._hosts[port.node].ports) > 1 or self._hosts[port.node].forwards or not interface["ip"]:
+            can_have_tag = peer.node in self._hosts and self._recording.switches[port.node].is_standalone
+            if device.vlan and not can_have_tag:
+                raise vlan_refusal(self._file, f"the VLANs of the port {port.name}")
+            return self._names[port.node]
+        access_tag = self.set_up.device(peer).vlan
+        end = self._add_interface(port, peer, device, access_tag)
+        for child in self._hosts[port.node].devices.values():
+            if child.parent is not device:
+                continue
+            if access_tag or len(child.name) > IFNAME_MAX:
+                raise vlan_refusal(self._file, f"the VLANs of the device {device.name}")
+            if child.is_up:
+                self._carriers.append((self._add_interface(port, peer, child, child.vlan), end))
+            else:
+                self._recording.omit("a VLAN device in the state 'down'", child.name)
+        return end
+
+    def _add_interface(self, port: Port, peer: Port, device: Device, vlan: int) -> str:
+        node = self._names[port.node]
+        name = DeviceNames().give(IFNAME_MAX, device.name[-IFNAME_MAX:])
+        if name != device.name:
+            self._recording.remark(f"an invalid name became '{name}'", device.name)
+        interface: dict[str, Any] = {"ip": list(dict.fromkeys(device.addresses))}
+        if device.mac:
+            interface["mac"] = ":".join(byte.zfill(2) for byte in device.mac.split(":"))
+        if device.mtu:
+            interface["mtu"] = device.mtu
+        # Mininet has no port security, and neither has the bridge of a controller.
+        if "controller" not in self._nodes[self._names[peer.node]] or not device.addresses:
             interface["port_security"] = False
         end = f"{node}:{name}"
         self._nodes[node]["interfaces"][name] = self._interfaces[end] = interface
+        if vlan:
+            self._vlans[end] = vlan
+            self._recording.remark("each VLAN became a network of its own", name)
         return end
 
+    def _emulation(self, a: Port, b: Port) -> dict[str, object]:
+        """Return the key `emulate`, unless the daemon would then undo a saved command."""
+        if not (a.qdiscs or b.qdiscs) or not (self._runs_tc(a) or self._runs_tc(b)):
+            return emulation(self._recording, a, b)
+        self._recording.remark(
+            "a host runs tc on these links, so the saved commands create their qdiscs instead of 'emulate'",
+            f"{a.node}--{b.node}",
+        )
+        for port, peer in ((a, b), (b, a)):
+            if port.node in self._hosts:
+                tc = f"tc -netns {self._names[port.node]}"
+                device = shlex.quote(self.set_up.device(port).name)
+            else:
+                tc = "tc"
+                device = f'"$(peer {self._names[peer.node]} {shlex.quote(self.set_up.device(peer).name)})"'
+            self._qdiscs += (shlex.join(line.split()) % (tc, device) for line in port.qdiscs)
+        return {}
+
+    def _runs_tc(self, port: Port) -> bool:
+        device_or_variable = rf"\s{re.escape(self.set_up.device(port).name)}(?![\w.])|\$"
+        return any(
+            step.node == port.node and re.search(device_or_variable, step.text) for step in self._tc_commands
+        )
+
     def _add_link(self, a: Port, b: Port) -> None:
-        ends = [self._add_end(a), self._add_end(b)]
+        ends = [self._add_end(a, b), self._add_end(b, a)]
         if a.node in self._hosts and b.node in self._hosts:
             bridge = self._free_names.give(IFNAME_MAX, f"{a.node}-{b.node}")
-            self._change("a bridge was inserted into each link between two hosts", bridge)
+            self._recording.remark("a bridge was inserted into each link between two hosts", bridge)
             self._nodes[bridge] = {"kind": "bridge"}
+            if {"vlan", "vconfig"} & (self._hosts[a.node].other_words | self._hosts[b.node].other_words):
+                self._recording.omit("tagged frames on a link between two hosts", bridge)
             self._links.append({"ends": [bridge, ends[1]]})
             ends[1] = bridge
         self._link_counts[frozenset(ends)] += 1
@@ -184,30 +246,47 @@ class _Converter:
             "ends": ends,
             "number": self._link_counts[frozenset(ends)],
             "ofports": ofports,
-            "emulate": emulation(self._recording, a, b),
+            "emulate": self._emulation(a, b),
         }
         self._links.append({key: value for key, value in link.items() if value})
         if ofports and link["emulate"]:
-            self._change(_KEPT_QDISCS, f"{a.node}--{b.node}")
+            self._recording.remark(_KEPT_QDISCS, f"{a.node}--{b.node}")
         numbered = Link.model_construct(ends=(ends[0], ends[1]), ofports=ofports)
         for port in (a, b):
             node = self._names[port.node]
             if node in ofports and numbered_port_name(numbered, node) != port.name:
                 self._recording.omit("a port name other than SWITCH-ethN of up to 15 characters", port.name)
 
-    def _networks(self) -> dict[str, dict[str, list[str]]]:
-        """Put each connected group of bridges and interfaces into a network, and return the networks."""
+    def _segments(self) -> dict[str, list[dict[str, Any]]]:
+        """Name each connected group of controlled bridges and interfaces, and each VLAN within it."""
         controlled = {name: node for name, node in self._nodes.items() if "controller" in node}
         members = controlled | self._interfaces
-        groups = components((tuple(link["ends"]) for link in self._links), members)
-        networks: dict[str, dict[str, list[str]]] = {}
-        subnets = set()
+        groups = components([*(tuple(link["ends"]) for link in self._links), *self._carriers], members)
+        segments: dict[str, list[dict[str, Any]]] = {}
         for number, group in enumerate(groups, 1):
-            name = f"lan{number}" if len(groups) > 1 else "lan"
+            if group & controlled.keys() and group & self._vlans.keys():
+                raise vlan_refusal(self._file, "VLANs beside the bridge of a controller")
+            lan = f"lan{number}" if len(groups) > 1 else "lan"
+            for end in sorted(group & members.keys()):
+                name = f"{lan}-vlan{self._vlans[end]}" if end in self._vlans else lan
+                segments.setdefault(name, []).append(members[end])
+        return segments
+
+    def _networks(self) -> dict[str, dict[str, Any]]:
+        """Put each segment into a network, and return the networks."""
+        networks: dict[str, dict[str, Any]] = {}
+        subnets = set()
+        for name, members in self._segments().items():
             networks[name] = {"subnets": []}
-            for end in group & members.keys():
-                members[end]["network"] = name
-                addresses = map(ip_interface, members[end].get("ip", ()))
+            mtu = max(member.get("mtu", 0) for member in members)
+            if mtu > _DEFAULT_MTU:
+                networks[name]["mtu"] = mtu
+                self._recording.remark("the bridges carry the largest MTU of a network's hosts", name)
+            for member in members:
+                member["network"] = name
+                if mtu > _DEFAULT_MTU and "ip" in member:
+                    member.setdefault("mtu", _DEFAULT_MTU)
+                addresses = map(ip_interface, member.get("ip", ()))
                 subnets |= {(address.version, address.network, name) for address in addresses}
         ordered = sorted(subnets)
         # Mininet lets subnets overlap, whereas a topology can do so only by not declaring them.

@@ -16,7 +16,7 @@ from vswitchctl.topology.formats.mininet_import.recording import Recording, Requ
 
 def record(request: Request) -> Recording:
     """Return the network that a script builds. Raise UserError if it builds none."""
-    with tempfile.TemporaryFile() as result:
+    with tempfile.TemporaryFile() as result, tempfile.TemporaryDirectory() as scratch:
         descriptor = result.fileno()
         module = f"{__package__}.script"
         command = [
@@ -28,6 +28,7 @@ def record(request: Request) -> Recording:
             module,
             json.dumps(asdict(request)),
             str(descriptor),
+            scratch,
         ]
         # The script prints to standard error, because standard output is for the topology.
         child = subprocess.run(command, stdout=2, pass_fds=[descriptor], check=False)

@@ -51,6 +51,8 @@ def _optional_parts(data: dict[str, Any]) -> Iterator[_Part]:
             path = ("nodes", name, "interfaces", device)
             if "mac" in interface:
                 yield _Part((*path, "mac"), "the MAC address", device)
+            if "mtu" in interface:
+                yield _Part((*path, "mtu"), "the MTU", device)
             if "ip" in interface:
                 yield _Part((*path, "ip"), "the IP address", device)
             for index in range(len(interface.get("ip", ()))):

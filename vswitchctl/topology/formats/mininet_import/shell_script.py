@@ -1,36 +1,83 @@
-"""Turns the commands of hosts that a topology cannot express into a shell script."""
+"""Writes the steps of hosts that a topology cannot express as a shell script."""
 
 from __future__ import annotations
 
+import os
+import re
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from vswitchctl.topology.formats.mininet_import.recording import Command
+from vswitchctl.topology.formats.mininet_import.recording import COMMANDS, Action, Context, Recording, Step
+from vswitchctl.topology.formats.mininet_import.replay import Replay, commands
+from vswitchctl.topology.formats.mininet_import.shell_functions import FUNCTIONS
 
-_HEADER: Final = (
-    "#!/bin/sh",
-    "# These commands ran on the hosts of a Mininet script. Run them as root after 'vswitchctl apply'.",
-    "# Each has a shell of its own, and the script's pauses are left out.",
-    "# If 'vswitchctl up' has started a private Open vSwitch, set OVS_RUNDIR as for its other tools.",
-)
+_LINES: Final = {
+    Action.RUN: "run {host} {text}",
+    Action.SEND: "send {host} {text}",
+    Action.FINISH: "finish {host}",
+    Action.INTERRUPT: "interrupt {host}",
+    Action.WAIT: "await {process}",
+    Action.SIGNAL: "signal {process} {text}",
+    Action.PAUSE: "sleep {text}",
+    Action.MAKE_DIRECTORY: "mkdir -p {text} || fail 'a directory is missing'",
+    Action.EMPTY_FILE: "true >{text} || fail 'a file is not writable'",
+    Action.APPEND_TO_FILE: "true >>{text} || fail 'a file is not writable'",
+}
 
 
-def write_script(commands: Sequence[Command], names: Mapping[str, str], controlled: Iterable[str]) -> str:
-    """Return a script that runs the commands in the namespaces `names`.
+def write_script(
+    replay: Replay,
+    names: Mapping[str, str],
+    recording: Recording,
+    controlled: Iterable[str],
+    qdiscs: Iterable[str],
+) -> str:
+    """Return a script that runs the lines `qdiscs`, and then the steps in the namespaces `names`.
 
     It waits for the controllers of the bridges `controlled` where the Mininet script started its switches.
     """
-    early = [command for command in commands if not command.is_after_start]
-    late = [command for command in commands if command.is_after_start]
-    lines = [*_HEADER]
-    lines += (_line(command, names) for command in early)
+    unstarted = dict(recording.shells)
+    early = [step for step in replay.saved if not step.is_after_start]
+    late = [step for step in replay.saved if step.is_after_start]
+    lines = [FUNCTIONS, *_variable_checks(replay.saved)]
+    for directory in dict.fromkeys(recording.directories):
+        lines.append(f"[[ -d {shlex.quote(directory)} ]] || fail {shlex.quote(f'{directory} is missing')}")
+    lines += qdiscs
+    lines += _lines(early, names, unstarted)
     if late:
         lines += (f"ovs-vsctl wait-until controller {bridge} is_connected=true" for bridge in controlled)
-    lines += (_line(command, names) for command in late)
+    lines += _lines(late, names, unstarted)
+    if commands(replay.commented):
+        reason = f"The rest may depend on a step that this file cannot repeat: {replay.reason}."
+        rest = "\n".join((reason, *_lines(replay.commented, names, unstarted)))
+        lines += (f"# {line}" for line in rest.splitlines())
+    lines.append(f"leave {replay.ends}")
     return "\n".join(lines) + "\n"
 
 
-def _line(command: Command, names: Mapping[str, str]) -> str:
-    line = shlex.join(["ip", "netns", "exec", names[command.node], "bash", "-c", command.text.strip()])
-    return f"{line} &" if command.is_in_background else line
+def _variable_checks(steps: list[Step]) -> Iterator[str]:
+    """Insist on the user's variables that the commands need, because sudo removes them."""
+    used = set()
+    for step in commands(steps):
+        used.update(re.findall(r"\$\{?([A-Za-z]\w*)", step.text))
+    for name in sorted(used & os.environ.keys()):
+        yield f"[[ -v {name} ]] || fail 'the variable {name} is not set'"
+
+
+def _lines(steps: list[Step], names: Mapping[str, str], unstarted: dict[str, Context]) -> Iterator[str]:
+    for step in steps:
+        host = names.get(step.node, "")
+        if step.action in COMMANDS and step.node in unstarted:
+            shell = unstarted.pop(step.node)
+            yield shlex.join(["shell", host, shell.directory, *shell.environment])
+        if step.context is not None:
+            start = shlex.join(
+                ["spawn", str(step.process), host, step.context.directory, *step.context.environment]
+            )
+            yield f"{start} setsid -- {step.text}{step.context.redirections}"
+            continue
+        line = _LINES[step.action].format(host=host, text=shlex.quote(step.text), process=step.process)
+        if step.is_by_mininet and step.text.startswith("mount "):
+            line += " || fail 'a private directory is missing'"
+        yield line

@@ -1,0 +1,1 @@
+"""Runs one script both under Mininet and through the import."""
