@@ -260,6 +260,9 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
             assert not quote_foreign(reply.text.replace(to, "")), to
             assert "address of the exit host" not in reply.text
             assert not re.findall(r"blue|(?<!red-)transit|wan-out|network lan", reply.text), to
+        isolated = tenant.post("/trace", json={"source": "ro-db", "to": "ro-red"})
+        assert "no router connects" in isolated.json()["sentence"]
+        assert "wan-out" not in isolated.text
 
 
 def test_tokens_and_logs_end_with_their_tenant(stack, client, tmp_path):

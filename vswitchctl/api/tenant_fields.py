@@ -58,7 +58,7 @@ VISIBLE: Final[dict[type, str]] = {
         "packets_per_second bytes_per_second age idle_timeout hard_timeout flags drift"
     ),
     health.Blockage: "bridge peer ip_version spares_dhcp larger_than next_hop nat_router forward target",
-    health.HealthView: "topology entity kind name health source blocks",
+    health.HealthView: "topology entity kind name health condition source blocks",
     inventory.EntityStatus: "entity status source addresses",
     inventory.LinkView: "topology name a b kind cost emulate devices status",
     inventory.PortView: "bridge name ofport type topology entity status",
@@ -85,7 +85,7 @@ VISIBLE: Final[dict[type, str]] = {
     trace.FaultView: "topology entity kind name",
     trace.Hop: "bridge table priority match actions words cookie rule",
     trace.Prediction: "min_delay max_delay jitter min_rate max_rate min_loss max_loss",
-    trace.Stage: "kind stops host bridge to_host rule vlan vni hops",
+    trace.Stage: "kind stops host bridge to_host rule vlan vni hops unmatched",
     trace.TraceView: "topology source delivered round_trip",
     trace.Way: "bridge verdict decided states paths untraced_paths prediction",
     vms.NicView: (

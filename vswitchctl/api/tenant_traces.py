@@ -46,6 +46,8 @@ class TenantTrace:
         forth = self._build_way(view.forth)
         back = view.back and self._build_way(view.back)
         summary = f"{forth.sentence}; for the reply: {back.sentence}" if back else forth.sentence
+        if forth.verdict == "elsewhere" and self._are_ends_apart():
+            summary += f"; no router connects the networks of {view.source} and {view.to}"
         return build_visible(
             view,
             to=view.to if self._may_name_destination else requested_destination,
@@ -53,6 +55,13 @@ class TenantTrace:
             forth=forth,
             back=back,
         )
+
+    def _are_ends_apart(self) -> bool:
+        document = self._owned.document
+        interfaces = filter(None, map(document.interface, (self._view.source, self._view.to)))
+        networks = {interface.network for interface in interfaces}
+        is_routed = any(networks.issubset(router.networks) for router in document.routers.values())
+        return len(networks) > 1 and not is_routed
 
     def _entity_of(self, step: Hop | Stage) -> str:
         return step.entity.removeprefix(f"{self._owned.document.name}/")
@@ -69,7 +78,10 @@ class TenantTrace:
         )
 
     def _is_inside(self, way: Way) -> bool:
-        if way.fault or any(self._is_foreign(hop) or hop.table == EXIT_GUARD.name for hop in way.hops):
+        # With these verdicts, the sentence can name a receiver that a fault keeps out of `reached`.
+        if way.fault or way.verdict in ("elsewhere", "unknown"):
+            return False
+        if any(self._is_foreign(hop) or hop.table == EXIT_GUARD.name for hop in way.hops):
             return False
         return all(map(self._owned.has_end, (way.sender or self._view.source, *way.reached)))
 
@@ -114,9 +126,11 @@ class TenantTrace:
     def _build_stage(self, stage: Stage, own_way: Way) -> Stage:
         before = self._show_addresses(stage.before)
         after = self._show_addresses(stage.after)
-        own = build_visible(stage, text="", before=before, after=after, **self._origin(stage))
-        text = stage.text if self._may_read_text(stage) else _describe_stage(own, own_way)
-        return own.model_copy(update={"text": text})
+        given = {"before": before, "after": after, **self._origin(stage)}
+        if self._may_read_text(stage):
+            return build_visible(stage, text=stage.text, interface=stage.interface, **given)
+        own = build_visible(stage, text="", **given)
+        return own.model_copy(update={"text": _describe_stage(own, own_way)})
 
     def _may_read_text(self, stage: Stage) -> bool:
         if self._is_foreign(stage):
@@ -129,7 +143,7 @@ class TenantTrace:
             case "router" | "nat":
                 return not self._meets_others
             case "inbound-acl":
-                return bool(stage.entity)
+                return stage.interface in self._owned.ends
         return stage.kind in _OWN_STAGES or bool(stage.to_host)
 
 

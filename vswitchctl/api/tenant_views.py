@@ -30,6 +30,7 @@ _OWN_PARTS: Final = frozenset(
 
 _SHARED_FAULTS: Final = {
     "next-hop": "host {host} gets no reply from next hop {name}, which may be down or have another address",
+    "link": "link {name} is down or loses packets",
     "exit": "host {host} does not pass all traffic between the router and the outside",
 }
 

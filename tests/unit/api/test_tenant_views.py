@@ -210,6 +210,13 @@ def test_a_trace_beyond_own_objects_keeps_only_own_stages(
     assert (HIDDEN_FAULT.reason if "fault" in beyond else OWN) in view.sentence
 
 
+@pytest.mark.parametrize("verdict", ["elsewhere", "unknown"])
+def test_a_trace_does_not_name_a_receiver_behind_a_fault(host: MemoryService, verdict: str) -> None:
+    view = trace(host, FOREIGN, verdict=verdict, reached=(), stages=[Stage(kind="destination", text=FOREIGN)])
+    assert view.sentence
+    assert FOREIGN not in view.model_dump_json()
+
+
 def test_an_error_does_not_name_the_target_of_a_shared_forward(
     host: MemoryService, red: TenantScope, monkeypatch: pytest.MonkeyPatch
 ) -> None:
