@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
+from inspect import Parameter, Signature
 from types import ModuleType
 from typing import Any
 
 import pytest
 from pydantic import create_model
-from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
+from typer import Argument, Option, Typer
+from typer.main import get_group
 
 from tests.support.promises.comparison import broken_promises
 from tests.support.promises.interfaces import (
@@ -36,9 +38,20 @@ def assert_reports(sentences: list[str], expected: str | None) -> None:
 
 
 def cli(name="copy", arguments=("source", "target"), options=("--yes/--no", "-y"), required=False):
-    params = [TyperArgument(param_decls=[argument], required=False) for argument in arguments]
-    params += [TyperOption(param_decls=["yes", *options], required=required)] if options else []
-    return command_promises("tool", TyperGroup(commands={name: TyperCommand(name, params=params)}))
+    params = [
+        Parameter(one, Parameter.KEYWORD_ONLY, default=Argument(""), annotation=str) for one in arguments
+    ]
+    if options:
+        option = Option(... if required else False, *options)
+        params.append(Parameter("yes", Parameter.KEYWORD_ONLY, default=option, annotation=bool))
+
+    def command() -> None:
+        pass
+
+    command.__signature__ = Signature(params)
+    tool = Typer()
+    tool.command(name)(command)
+    return command_promises("tool", get_group(tool))
 
 
 def api(path="/vms", method="get", parameters=(("host", False),), status="200", fields=("name",)):

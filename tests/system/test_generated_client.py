@@ -22,6 +22,8 @@ from tests.support.scenarios.acl import example
 
 stack = fresh_stack
 
+GENERATOR = Path(sys.prefix, "generator/bin/python")
+
 LINES_ONLY = [
     "GET /api/v1/trace/live within trace",
     "GET /api/v1/operations/{operation_id}/events within operations",
@@ -40,13 +42,14 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The directory of the package `made_client`, made of the document that the application serves."""
     from vswitchctl.api.app import create_app
 
+    assert GENERATOR.exists(), "install the generator with: scripts/setup --test"
     directory = tmp_path_factory.mktemp("generated")
     document = create_app(None, None).openapi()  # type: ignore[arg-type]  # it asks neither
     (directory / "openapi.json").write_text(json.dumps(document))
     (directory / "config.json").write_text('{"post_hooks": []}')  # for people: it would format and lint
     done = subprocess.run(
         [
-            *(sys.executable, "-m", "openapi_python_client", "generate", "--meta", "none"),
+            *(GENERATOR, "-m", "openapi_python_client", "generate", "--meta", "none"),
             *("--path", "openapi.json", "--config", "config.json", "--output-path", "made_client"),
         ],
         cwd=directory, capture_output=True, text=True, timeout=120, check=False,

@@ -1,25 +1,28 @@
 """The process that `vswitchctl app run` becomes.
 
-Ryu's libraries interrupt and kill green threads, which os-ken's native threads cannot do. eventlet must
-therefore patch the standard library before anything that uses sockets or threads is imported.
+Apps run in green threads, so gevent must patch the standard library before anything that uses sockets or
+threads is imported.
 """
 
 import json
-import os
 import sys
-import warnings
+from importlib import import_module
+
+from gevent import monkey
 
 from vswitchctl.app_runner.launch import Options
 
 options = Options(*json.loads(sys.argv[1]))
-os.environ["OSKEN_HUB_TYPE"] = "eventlet"
-with warnings.catch_warnings(action="ignore"):  # eventlet announces its deprecation.
-    from os_ken.lib import hub
-
-hub.patch(thread=False)  # This patches everything except threads, and the next call patches only those.
 # As under Ryu, the threads of `threading` are green, so they can send messages. A debugger needs real ones.
-if ["--enable-debugger"] not in options.settings:
-    hub.patch(thread=True)
+has_green_threading = ["--enable-debugger"] not in options.settings
+monkey.patch_all(thread=has_green_threading, queue=False)
+if has_green_threading:
+    # Python's other queues cooperate now, and gevent's lack attributes that apps use, such as `mutex`.
+    monkey.patch_module(import_module("queue"), import_module("gevent.queue"), ["SimpleQueue"])
+
+from vswitchctl.app_runner.green import ryu_hub  # noqa: E402
+
+ryu_hub.install()
 
 from vswitchctl.app_runner.manager import main  # noqa: E402
 

@@ -10,6 +10,7 @@ from traceback import FrameSummary, StackSummary, TracebackException, extract_tb
 import os_ken
 
 from vswitchctl.app_runner.aliases import MissingPart
+from vswitchctl.app_runner.green import eventlet_names
 
 _RUNNER = (f"{Path(__file__).parent}/", "<frozen ", f"{Path(importlib.__file__).parent}/")
 _OS_KEN = f"{Path(os_ken.__file__).parent}/"
@@ -29,6 +30,8 @@ def describe(error: Exception) -> str:
         return f"error: {place}: {error.msg}; correct the line, or if the file is for Python 2, {_CONVERT}"
     if isinstance(error, MissingPart):
         return f"error: {_locate(error)}{_explain_missing_part(str(error))}"
+    if isinstance(error, ImportError) and (error.name or "").partition(".")[0] == "eventlet":
+        return f"error: {_locate(error)}this part of eventlet is missing; {eventlet_names.REMEDY}"
     if isinstance(error, ModuleNotFoundError) and error.name:
         return f"error: {_locate(error)}{_explain_missing_module(error.name)}"
     return format_traceback(error)

@@ -57,6 +57,6 @@ def default_address() -> str:
 
 
 def become_manager(options: Options) -> NoReturn:
-    """Replace this process with a new interpreter, which has imported nothing that eventlet patches."""
+    """Replace this process with a new interpreter, which has imported nothing that gevent patches."""
     arguments = [sys.executable, "-u", "-P", "-m", "vswitchctl.app_runner", json.dumps(options)]
     os.execv(sys.executable, arguments)  # noqa: S606

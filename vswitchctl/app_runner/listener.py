@@ -14,6 +14,7 @@ from typing import Any, NoReturn
 from os_ken.controller.controller import datapath_connection_factory
 from os_ken.lib import hub
 
+from vswitchctl.app_runner.connection import BridgeConnection
 from vswitchctl.app_runner.launch import Options
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import UNIX
@@ -40,7 +41,6 @@ class Listener:
 
     def _serve_bridge(self, connection: Any, address: Any) -> None:
         if connection.family == socket.AF_UNIX:
-            connection.setsockopt = lambda *_: None  # os-ken sets TCP_NODELAY, which would fail.
             address = (self._socket.getsockname(), 0)
         if self._tls is not None:
             try:
@@ -48,7 +48,7 @@ class Listener:
             except OSError as error:
                 LOG.warning("refused a connection from %s: %s", address[0], error)
                 return
-        datapath_connection_factory(connection, address)
+        datapath_connection_factory(BridgeConnection(connection), address)
 
 
 def _tls_context(options: Options) -> ssl.SSLContext:

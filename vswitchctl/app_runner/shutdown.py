@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-import eventlet
+import gevent
 from greenlet import greenlet
 from os_ken.base.app_manager import AppManager
 from os_ken.controller import controller
@@ -50,7 +50,7 @@ def prepare() -> None:
 
     def interrupt_main() -> None:
         reader.recv(1)
-        eventlet.kill(main, KeyboardInterrupt)
+        hub.kill(main, KeyboardInterrupt)
 
     hub.spawn(interrupt_main)
     signal.signal(signal.SIGINT, on_signal)
@@ -92,11 +92,9 @@ def _end_threads() -> None:
     """Raise GreenletExit in each green thread, which runs its `finally` and `with` blocks."""
     controller.LOG.disabled = True  # It would report the end of each connection as an error.
     threading.excepthook = _report_thread_error
-    spared = (hub.getcurrent(), eventlet.hubs.get_hub().greenlet)
     for thread in _find_objects(greenlet):
-        if thread and thread not in spared:
-            with suppress(greenlet.error):  # It belongs to a thread of the operating system.
-                eventlet.kill(thread)
+        if thread and thread.parent is gevent.get_hub():  # This spares the main thread and native ones.
+            hub.kill(thread)
 
 
 def _report_thread_error(failure: threading.ExceptHookArgs) -> None:

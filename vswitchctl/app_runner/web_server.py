@@ -10,10 +10,10 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-import eventlet.wsgi
 from os_ken import cfg
 from os_ken.lib import hub
 
+from vswitchctl.app_runner.green.sockets import serve_wsgi
 from vswitchctl.app_runner.supplied.wsgi import Response, WSGIApplication
 from vswitchctl.errors import UserError
 
@@ -60,7 +60,7 @@ def serve(server: socket.socket | None, contexts: Iterable[object]) -> None:
             "these bridges, and forge the tracked connections of any tenant on this host",
             cfg.CONF.wsapi_port,
         )
-        hub.spawn(eventlet.wsgi.server, server, _LocalOnly(routes), log=LOG, debug=False)
+        hub.spawn(serve_wsgi, server, _LocalOnly(routes), LOG)
 
 
 class _LocalOnly:

@@ -43,7 +43,7 @@ class Shell(StrEnum):
 
 def completion(
     ctx: typer.Context,
-    shell: Annotated[Shell, typer.Argument(help="The shell for which to print the script.")],
+    shell: Annotated[Shell, typer.Argument(metavar="SHELL", help="The shell: bash, zsh or fish.")],
     output: OutOption = None,
 ) -> None:
     """Print the completion script for a shell. The script completes commands, options and names.

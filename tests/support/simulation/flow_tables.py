@@ -7,10 +7,6 @@ OpenFlow that the pipeline uses, and fails on anything else.
 from __future__ import annotations
 
 import contextlib
-import os
-
-os.environ.setdefault("OSKEN_HUB_TYPE", "native")
-
 import re
 import struct
 from base64 import b64decode

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import os
-
-os.environ.setdefault("OSKEN_HUB_TYPE", "native")
-
 from dataclasses import replace
 from struct import pack
 from typing import Any

@@ -50,11 +50,25 @@ def command_words(ctx: Any) -> str:
 
 def help_records(parameters: Iterable[Any], ctx: Any) -> list[tuple[str, str]]:
     """Return the name and the help of each visible parameter, with ranges such as 0<=x<=9 in words."""
-    records = filter(None, (parameter.get_help_record(ctx) for parameter in parameters))
-    return [
-        (names, re.sub(r"([\d.]+)<=x<=", r"\1 to ", text).replace("x>=", "at least "))
-        for names, text in records
-    ]
+    records = []
+    for parameter in parameters:
+        record = parameter.get_help_record(ctx)
+        if record is None:
+            continue
+        names, text = record
+        if parameter.param_type_name == "argument":
+            names = parameter.metavar or parameter.name  # Typer would add the name of a Python type.
+        names = re.sub(r"<list\[(.*)]>", r"<\1>", names)  # A repeatable option takes one value each time.
+        records.append((names, re.sub(r"([\d.]+)<=x<=", r"\1 to ", text).replace("x>=", "at least ")))
+    return records
+
+
+def _usage_word(argument: Any) -> str:
+    """Return an argument as the usage line shows it. Typer would repeat the brackets and dots of its name."""
+    name: str = argument.metavar or argument.name
+    if name.startswith("["):
+        return name
+    return f"{{{name}}}" if argument.required else f"[{name}]"
 
 
 def write_examples(ctx: Any, formatter: Any) -> None:
@@ -191,6 +205,9 @@ class Command(TyperCommand):
                 f"use: {ctx.command_path} {name} {metavars}",
             )
         return name
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        return ["[OPTIONS]", *map(_usage_word, self._arguments)]
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         options = [param for param in self.get_params(ctx) if param not in self._arguments]

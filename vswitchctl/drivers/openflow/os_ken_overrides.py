@@ -1,6 +1,6 @@
-"""Work around defects and slow code in version 4 of os-ken, the OpenFlow library.
+"""Work around defects and slow code in version 5 of os-ken, the OpenFlow library.
 
-Only this module overrides internals of os-ken. Review it before you allow a newer version of os-ken. Each
+In the daemon, only this module overrides internals of os-ken. Review it before you allow a newer one. Each
 override solves the problem listed beside it:
 
 - `_recv_loop`: the send thread of os-ken waits forever after the switch has closed the connection.
@@ -16,23 +16,19 @@ override solves the problem listed beside it:
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import threading
 from collections.abc import Callable
 from struct import pack
 from typing import Any, Protocol
 
-from vswitchctl.runtime.time_scale import scaled
-
-# Make os-ken use native threads instead of eventlet. Set this before importing os-ken.
-os.environ["OSKEN_HUB_TYPE"] = "native"
-
 from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.controller import Datapath
 from os_ken.controller.handler import MAIN_DISPATCHER
 from os_ken.controller.ofp_handler import OFPHandler
 from os_ken.ofproto import ofproto_parser, ofproto_v1_4, ofproto_v1_4_parser
+
+from vswitchctl.runtime.time_scale import scaled
 
 Send = Callable[[bytes | bytearray], bool]
 """A function that queues complete OpenFlow messages for sending.

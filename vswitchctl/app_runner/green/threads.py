@@ -1,0 +1,105 @@
+"""Threads, timeouts and events that behave as those of eventlet 0.41, for which Ryu's apps were written."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import gevent
+import gevent.event
+import gevent.pool
+
+
+def kill(thread: Any, *exception: Any) -> None:
+    """Raise an exception in a thread at once, by default GreenletExit.
+
+    gevent's own `kill` first lets the thread run on, and waits forever if the thread catches the exception.
+    """
+    current = gevent.getcurrent()
+    hub = gevent.get_hub()
+    if thread.dead:
+        return
+    if not _has_begun(thread):
+        gevent.kill(thread)
+    elif current in (thread, hub):
+        thread.throw(*exception)
+    else:
+        way_back = hub.loop.run_callback(current.switch)
+        try:
+            thread.throw(*exception)
+        finally:
+            way_back.stop()
+
+
+def _has_begun(thread: Any) -> bool:
+    return thread is gevent.getcurrent() or thread.gr_frame is not None
+
+
+class GreenThread(gevent.Greenlet):  # type: ignore[misc]
+    def wait(self) -> Any:
+        """Wait for the thread's end, and return its result or raise its exception."""
+        result = self.get()
+        if isinstance(result, gevent.GreenletExit):
+            raise result
+        return result
+
+    def kill(self, *exception: Any, **_options_of_gevent: Any) -> None:
+        if _has_begun(self):
+            kill(self, *exception)
+        else:
+            super().kill(block=False)
+
+    def cancel(self) -> None:
+        """Keep the thread from starting. If it has started, it runs on."""
+        if not _has_begun(self):
+            self.kill()
+
+    def link(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
+        """Call a function with the thread and the arguments, once the thread has ended."""
+        super().link(lambda thread: function(thread, *args, **kwargs))
+
+
+def spawn(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> GreenThread:
+    # The keywords of the function could clash with those of the class.
+    thread = GreenThread(lambda: function(*args, **kwargs))
+    thread.start()
+    return thread
+
+
+def spawn_after(seconds: float, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> GreenThread:
+    thread = GreenThread(lambda: function(*args, **kwargs))
+    gevent.get_hub().loop.update_now()  # The delay would count from the last time that the process was idle.
+    thread.start_later(max(seconds, 0))
+    return thread
+
+
+class Timeout(gevent.Timeout):  # type: ignore[misc]
+    """A timeout that starts when it is created."""
+
+    def __init__(self, seconds: float | None = None, exception: Any = None) -> None:
+        super().__init__(seconds, None if exception is True else exception)
+        self.start()
+
+
+class Event(gevent.event.AsyncResult):  # type: ignore[misc]
+    """An event that happens once, and gives a value to the threads that wait for it."""
+
+    def send(self, result: Any = None) -> None:
+        self.set(result)
+
+    def send_exception(self, exception: BaseException) -> None:
+        self.set_exception(exception)
+
+    def wait(self, timeout: float | None = None) -> Any:
+        super().wait(timeout)
+        return self.get() if self.ready() else None
+
+
+class GreenPool(gevent.pool.Pool):  # type: ignore[misc]
+    def __init__(self, size: int = 1000) -> None:
+        super().__init__(size, GreenThread)
+
+    spawn_n = gevent.pool.Pool.spawn
+    waitall = gevent.pool.Pool.join
+    running = gevent.pool.Pool.__len__
+    free = gevent.pool.Pool.free_count
