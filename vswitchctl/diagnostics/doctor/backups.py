@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.cluster.backups.record import TIMER
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health
@@ -23,6 +24,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
             severity=Health.DOWN if backup.is_overdue else Health.DEGRADED,
             reason=f"the last attempt failed: {backup.error}",
             remedy="correct the cause. Then wait for the next attempt, or run: vswitchctl db daily-backup",
+            concern=concerning("failed", backup.error),  # The record of an attempt has only this text.
         )
     elif backup.is_overdue:
         yield _fault(
