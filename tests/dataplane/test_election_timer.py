@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.waiting import until
 from vswitchctl.cluster.database.election_timer import CELLS_PER_SECOND
@@ -25,6 +27,7 @@ def settle(members: list[Host], expected_ms: int, **settings: int) -> None:
     assert has_the_timer() and has_the_timer()
 
 
+@pytest.mark.default
 def test_the_timer_grows_with_the_database_and_shrinks_only_by_the_setting() -> None:
     with hosts(3) as members:
         unite(*members)

@@ -110,8 +110,10 @@ def edge(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
 
 def delivered(sender: Host, tried: Mapping[str, bytes], receiver: Host = VICTIM) -> set[str]:
     """Which of these frames the receiver hears. A good one after them shows that no other is on its way."""
-    fence = frames.ethernet(sender.mac, receiver.mac, EXPERIMENT, b"fence %d" % next(_numbers))
-    return frames.delivered(sender, tried, receiver, fence)
+    # The first of the two can overtake frames that the switch reads in the same batch.
+    texts = [b"fence %d" % next(_numbers) for _ in range(2)]
+    fences = [frames.ethernet(sender.mac, receiver.mac, EXPERIMENT, text) for text in texts]
+    return frames.delivered(sender, tried, receiver, *fences)
 
 
 def poison(me: Host, other: Host) -> dict[str, bytes]:
@@ -241,6 +243,17 @@ def test_an_interface_without_addresses_has_its_mac_checked_alone(edge: Stack) -
     about_macs = {name for name in lies if "another MAC" in name or "code" in name or "two options" in name}
     assert delivered(BARE, lies) == set(lies) - about_macs
     assert delivered(BARE, rogue(BARE)) == set()
+
+
+@pytest.mark.default
+@pytest.mark.parametrize("removed_key", ["dhcp_server", "router"])
+def test_each_exemption_permits_only_its_own_messages(stack: Stack, tmp_path: Path, removed_key: str) -> None:
+    file = tmp_path / "edge.yaml"
+    file.write_text(EDGE.replace(f"{removed_key}: true", f"{removed_key}: false"))
+    stack.apply(file)
+    of_routers = {"router advertisement", "redirect"}
+    expected = of_routers if removed_key == "dhcp_server" else rogue(SERVER).keys() - of_routers
+    assert delivered(SERVER, rogue(SERVER)) == expected
 
 
 def test_servers_routers_and_allowed_pairs(edge: Stack) -> None:

@@ -74,6 +74,17 @@ def test_a_step_waits_for_all_hosts_and_never_skips_a_majority_of_members() -> N
     assert confirm_and_continue(roster, "hv1", "hv2", is_overdue=True).cluster.rotation == "sign"
 
 
+def test_half_of_the_members_cannot_end_an_overdue_step() -> None:
+    roster = decisions.remove_host(build_roster("mmmmm"), "hv5", lambda: "new")
+    assert confirm_and_continue(roster, "hv1", "hv2", is_overdue=True).cluster.rotation == "accept"
+    assert confirm_and_continue(roster, "hv1", "hv2", "hv3", is_overdue=True).cluster.rotation == "sign"
+
+
+def test_the_removal_of_a_host_without_a_record_replaces_both_cas() -> None:
+    roster = decisions.remove_host(build_roster("mmm"), "manual", lambda: "new")
+    assert [trust.accepted for trust in roster.cluster.trust.values()] == [("old", "new")] * 2
+
+
 def test_a_second_removal_during_a_rotation_retires_all_earlier_cas() -> None:
     roster = decisions.remove_host(build_roster("mmm-"), "hv3", lambda: "second")
     roster = decisions.remove_host(roster, "hv4", lambda: "third")

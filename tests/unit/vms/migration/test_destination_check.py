@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import Future
+from copy import deepcopy
 from datetime import UTC, datetime
 from io import BytesIO
 from types import SimpleNamespace
@@ -16,7 +17,7 @@ from vswitchctl.model.state.intent import Stored, Unconfirmed
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.inventory import HostView
 from vswitchctl.topology.queries.infrastructure import infrastructure
-from vswitchctl.vms.migration.destination_check import DestinationCheck
+from vswitchctl.vms.migration.destination_check import DestinationCheck, Fitness
 from vswitchctl.vms.migration.pending_rollbacks import PendingRollbacks
 
 MAC = "52:54:00:00:00:01"
@@ -34,8 +35,8 @@ TOPOLOGY = {
 }
 
 
-def test_only_an_unprobed_vlan_of_the_vm_is_a_doubt() -> None:
-    stored = Stored(Topology.model_validate(TOPOLOGY), 1, {})
+def judge_unprobed_host(document: dict) -> Fitness:
+    stored = Stored(Topology.model_validate(document), 1, {})
     paths = select_paths(stored, layout_of(infrastructure(stored.topology), "hv2"), "hv2")
     views = {
         "/api/v1/health": [fault.as_health() for fault in judge_vlans(paths, {})],
@@ -52,7 +53,18 @@ def test_only_an_unprobed_vlan_of_the_vm_is_a_doubt() -> None:
     check = DestinationCheck(
         SimpleNamespace(host="hv1", ask_all=ask_all), lambda kinds: [], (), PendingRollbacks((), None)
     )
-    fitness = check.judge([(stored, "vm1")], "hv2")
+    return check.judge([(stored, "vm1")], "hv2")
+
+
+def test_a_trunk_needs_the_other_vlans_of_its_tenant_too() -> None:
+    document = deepcopy(TOPOLOGY)
+    document["networks"]["db"]["vlan"] = 102
+    document["nodes"]["vm1"]["interfaces"][MAC]["trunk"] = "all"
+    assert any("VLAN 102 (network db)" in doubt for doubt in judge_unprobed_host(document).doubts)
+
+
+def test_only_an_unprobed_vlan_of_the_vm_is_a_doubt() -> None:
+    fitness = judge_unprobed_host(TOPOLOGY)
     (doubt,) = fitness.doubts
     assert "VLAN 101 (network web)" in doubt
     assert not fitness.faults
