@@ -21,6 +21,7 @@ pytest_plugins = [
     "tests.support.tiers",
     "tests.support.machine",
     "tests.support.datapaths",
+    "tests.support.soak.markers",
     "tests.support.units",
     "tests.support.daemon.sharing",
     "tests.support.soak.options",

@@ -30,6 +30,7 @@ from tests.support.scenarios.rented_server import (
     ask,
     serving,
 )
+from tests.support.soak.markers import for_soak
 from tests.support.waiting import until
 
 NETWORK = f"""
@@ -143,7 +144,8 @@ def check_dns_rule(host, vm):
         assert "allowed by rule 1" in host.run("vswitchctl trace vm1 updates.example.org --tcp 80")
 
 
-@pytest.mark.parametrize("firewall", FIREWALLS)
+# test_host_unharmed.py checks the remedy for each firewall in every run.
+@pytest.mark.parametrize("firewall", ["none", *for_soak(["ufw", "firewalld"])])
 def test_a_vm_reaches_the_internet_and_is_reached(provider, hosts, firewall):
     package = prepared_package(native_release())
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package), plug_nic)

@@ -64,6 +64,7 @@ from tests.support.installed.used_host_steps import (
     reach_a_vm_from_its_host,
 )
 from tests.support.installed.web_ui_steps import load_the_web_ui
+from tests.support.soak.markers import for_soak
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 from tests.support.waiting import until
 
@@ -376,7 +377,7 @@ def chosen_steps() -> Sequence[Callable[[Site], None]]:
 
 
 @pytest.mark.timeout(3000)
-@pytest.mark.parametrize("release", RELEASES, ids="debian{}".format)
+@pytest.mark.parametrize("release", [min(RELEASES), *for_soak(sorted(RELEASES)[1:])], ids="debian{}".format)
 def test_a_site_from_installation_to_purge(hosts: Hosts, release: int) -> None:
     start = time.monotonic()
     site = Site(hosts, release)

@@ -15,6 +15,7 @@ from tests.support.commands import run
 from tests.support.daemon.servers import crash, crash_and_return
 from tests.support.daemon.stack import Stack, machine
 from tests.support.paths import TOPOLOGIES
+from tests.support.soak.markers import for_soak
 from tests.support.traffic.pings import unanswered
 from tests.support.traffic.probe import probe
 from tests.support.traffic.reachability import difference, expected_pairs
@@ -38,7 +39,7 @@ def start(stack: Stack, *arguments: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen(argv, env=stack.env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-@pytest.mark.parametrize("round_", range(6))
+@pytest.mark.parametrize("round_", [0, 1, *for_soak(range(2, 6))])
 def test_killed_during_an_apply(stack: Stack, round_: int) -> None:
     delay = random.Random(SEED + round_).uniform(0.2, 1.2)
     print(f"CHAOS_SEED={SEED} delay {delay:.3f} s")
@@ -52,7 +53,7 @@ def test_killed_during_an_apply(stack: Stack, round_: int) -> None:
     converged(stack)
 
 
-@pytest.mark.parametrize("round_", range(4))
+@pytest.mark.parametrize("round_", [0, 1, *for_soak([2, 3])])
 def test_killed_during_a_destroy(stack: Stack, round_: int) -> None:
     before = machine()
     stack.apply(FILE)

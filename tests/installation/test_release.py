@@ -54,6 +54,7 @@ def package_for(debian: int, directory: Path) -> Path:
     return package
 
 
+@pytest.mark.soak
 def test_a_build_in_another_folder_is_identical(repository: Path, release: Path, tmp_path: Path) -> None:
     clone = tmp_path / "a/longer/path"
     subprocess.run(["git", "clone", "--quiet", repository, clone], umask=0o077, check=True)

@@ -10,6 +10,7 @@ import pytest
 from tests.support.isolation import seeds
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import World, two_hosts
+from tests.support.soak.markers import for_soak
 
 
 @pytest.fixture(scope="module")
@@ -19,8 +20,14 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(100, 105), pytest.param(105, marks=[pytest.mark.default, pytest.mark.both_datapaths])]
+    "seed",
+    [
+        100,
+        *for_soak(range(101, 105)),
+        pytest.param(105, marks=[pytest.mark.default, pytest.mark.both_datapaths]),
+    ],
 )
+@pytest.mark.soak_on_kernel
 def test_no_forbidden_packet_arrives(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path)
 
@@ -36,12 +43,13 @@ def test_monitoring_keeps_the_isolation(world: World, tmp_path: Path, seed: int)
     ("seed", "is_monitored"),
     [(107, False), pytest.param(seeds.KERNEL_TWO_HOSTS, True, marks=pytest.mark.both_datapaths)],
 )
+@pytest.mark.soak_on_kernel
 def test_no_forbidden_packet_arrives_without_acls_or_nat(
     world: World, tmp_path: Path, seed: int, is_monitored: bool
 ) -> None:
     check_isolation(world, seed, tmp_path, has_zones=False, is_monitored=is_monitored)
 
 
-@pytest.mark.parametrize("seed", (310, 311))
+@pytest.mark.parametrize("seed", [310, *for_soak([311])])
 def test_an_exit_host_keeps_the_isolation(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path, has_exits=True)

@@ -153,11 +153,11 @@ def check_detour(lab: DetourSite, traffic: Traffic, fault: Fault, chance: random
         traffic.measure_outage(time.monotonic(), fault.limit)
 
 
+@pytest.mark.soak_on_kernel
 def test_traffic_gets_around_every_fault(lab: DetourSite, pytestconfig: pytest.Config, datapath: str) -> None:
-    """User Mode Linux is slow, so without --soak, the kernel datapath gets one fault of each kind."""
-    is_short = datapath == "system" and not pytestconfig.option.soak
+    """User Mode Linux is slow, so the kernel datapath gets one fault of each kind for each seed."""
     for seed in chosen_seeds(pytestconfig):
-        run_faults(lab, seed, is_short)
+        run_faults(lab, seed, is_short=datapath == "system")
 
 
 def run_faults(lab: DetourSite, seed: int, is_short: bool) -> None:

@@ -20,6 +20,7 @@ def pytest_generate_tests(metafunc):
     )
 
 
+@pytest.mark.soak_on_kernel
 def test_site_stays_correct_under_random_operations_and_faults(seed, datapath, pytestconfig, tmp_path):
     kinds = select(*chosen_patterns(pytestconfig))
     journal = Journal(seed)

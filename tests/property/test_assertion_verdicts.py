@@ -34,7 +34,11 @@ def compare(seed: int) -> Counter:
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(40), marks=pytest.mark.default, id="few"), pytest.param(range(40, 600), id="many")],
+    [
+        pytest.param(range(40), marks=pytest.mark.default, id="few"),
+        pytest.param(range(40, 120), id="more"),
+        pytest.param(range(120, 600), marks=pytest.mark.soak, id="many"),
+    ],
 )
 def test_each_verdict_agrees_with_brute_force(seeds: range) -> None:
     counts = sum(map(compare, seeds), Counter())

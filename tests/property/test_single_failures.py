@@ -13,6 +13,7 @@ from typing import Any
 import networkx as nx
 import pytest
 
+from tests.support.soak.markers import for_soak
 from vswitchctl.diagnostics.verification.failures.comparison import Comparison
 from vswitchctl.diagnostics.verification.failures.elements import list_ambiguously_routed
 from vswitchctl.diagnostics.verification.failures.weak_points import find_weak_points
@@ -204,7 +205,7 @@ def is_decidable(topology: Topology) -> bool:
     return not order or set(order) == wires(topology).lans[OUTSIDE].keys()
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [0, *for_soak([1, 2, 3])])
 def test_the_weak_points_are_those_of_the_brute_force(seed: int) -> None:
     rng = random.Random(seed)
     kinds = set()
@@ -218,7 +219,7 @@ def test_the_weak_points_are_those_of_the_brute_force(seed: int) -> None:
     assert kinds == {"host", "bridge", "link", "uplink"}
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", [0, *for_soak([1])])
 def test_a_removed_link_is_reported_exactly_if_a_failure_then_cuts_more(seed: int) -> None:
     rng = random.Random(seed)
     outcomes = set()

@@ -6,6 +6,7 @@ from dataclasses import astuple
 from pathlib import Path
 
 from scripts.runner.units import DEBIAN_KERNEL, KERNEL, USERSPACE, Unit
+from tests.support.soak.markers import is_left_out
 from tests.support.tiers import declared_tier
 
 
@@ -18,6 +19,10 @@ def pytest_addoption(parser):
 
 def units_of(item):
     """Return the unit of a test for each datapath on which it runs."""
+    return [unit for unit in _possible_units(item) if not is_left_out(item, unit.datapath)]
+
+
+def _possible_units(item):
     path = item.nodeid.partition("::")[0]
     markers = {marker.name for marker in item.iter_markers()}
     alone = "alone" in markers

@@ -214,6 +214,7 @@ def test_an_older_connection_is_recorded_correctly_if_its_server_sends_first(
         assert is_silent(server)
 
 
+@pytest.mark.soak_on_kernel
 def test_counts_survive_restarts_and_a_full_record_can_be_cleared(stack: Stack, tmp_path: Path) -> None:
     key = "in 10.2.0.12 tcp 5432"
     apply(stack, tmp_path, tiers(db=DENY_ALL))

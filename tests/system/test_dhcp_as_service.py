@@ -33,6 +33,7 @@ def assert_served(stack: Stack) -> None:
     assert [check for check in stack.json("doctor") if check["level"] == "error"] == []
 
 
+@pytest.mark.soak_on_kernel
 def test_a_restarted_daemon_keeps_the_running_dnsmasq(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11)
     assert_served(stack)
@@ -44,6 +45,7 @@ def test_a_restarted_daemon_keeps_the_running_dnsmasq(stack: Stack, tmp_path: Pa
     assert dnsmasq_pids() == pids
 
 
+@pytest.mark.soak_on_kernel
 def test_an_upgrade_repairs_what_an_older_release_left(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11)
     directory, (pid,) = service_directory(), dnsmasq_pids()

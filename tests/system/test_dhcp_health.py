@@ -47,6 +47,7 @@ def test_only_the_frozen_service_is_blocked(stack, tmp_path):
         os.kill(pid, signal.SIGCONT)
 
 
+@pytest.mark.soak_on_kernel
 def test_doctor_checks_the_services_without_the_daemon(stack, tmp_path):
     def results():
         return [view for view in stack.json("doctor", code=1) if view["check"] == "DHCP and DNS"]

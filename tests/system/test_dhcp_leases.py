@@ -47,6 +47,7 @@ def test_two_endpoints_swap_their_addresses(stack: Stack, tmp_path: Path) -> Non
     assert [leases("left"), leases("right")] == [("10.1.0.12", "fd00:1::12"), ("10.1.0.11", "fd00:1::11")]
 
 
+@pytest.mark.soak_on_kernel
 def test_a_former_ipv6_address_is_not_renewed(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11)
     client = Dhcp6Client("web1")
@@ -62,6 +63,7 @@ def test_a_former_ipv6_address_is_not_renewed(stack: Stack, tmp_path: Path) -> N
 
 
 @pytest.mark.default
+@pytest.mark.soak_on_kernel
 def test_the_name_of_a_deleted_endpoint_stops_resolving(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11, other=12)
     assert lease_ipv4("old") == "10.1.0.11"
@@ -72,6 +74,7 @@ def test_the_name_of_a_deleted_endpoint_stops_resolving(stack: Stack, tmp_path: 
     assert resolve("other", "old.web.internal", GATEWAY) == "NXDOMAIN"
 
 
+@pytest.mark.soak_on_kernel
 def test_a_new_endpoint_is_served_without_a_restart_of_dnsmasq(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11)
     pids = dnsmasq_pids()
@@ -82,6 +85,7 @@ def test_a_new_endpoint_is_served_without_a_restart_of_dnsmasq(stack: Stack, tmp
     assert dnsmasq_pids() == pids
 
 
+@pytest.mark.soak_on_kernel
 def test_the_next_daemon_finishes_an_interrupted_update(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11)
     assert leases("old") == ("10.1.0.11", "fd00:1::11")

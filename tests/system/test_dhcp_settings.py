@@ -82,6 +82,7 @@ def intent_remote(stack: Stack) -> str:
     return Settings(run_dir=stack.run_dir, state_dir=stack.state_dir).private_intent_remote
 
 
+@pytest.mark.soak_on_kernel
 def test_an_interface_overrides_the_lease_time_and_default_route(stack: Stack, tmp_path: Path) -> None:
     apply(stack, tmp_path, dhcp_site(client={"lease_time": "5m", "default_route": False}))
     assert lease_and_routes("web1") == (300, None, ROUTE_TO_DB)
@@ -108,6 +109,7 @@ def test_a_network_withdraws_its_ipv6_default_route(stack: Stack, tmp_path: Path
     until(lambda: not has_route(), "web1 has no IPv6 default route")
 
 
+@pytest.mark.soak_on_kernel
 def test_the_lease_time_applies_to_ipv6(stack: Stack, tmp_path: Path) -> None:
     document = dhcp_site({"lease_time": "10m"}, {"lease_time": "5m"}, subnets=["10.1.0.0/24", "fd00:1::/64"])
     for name in MACS:
@@ -128,6 +130,7 @@ def test_the_lease_time_applies_to_ipv6(stack: Stack, tmp_path: Path) -> None:
         said.unlink()
 
 
+@pytest.mark.soak_on_kernel
 def test_values_arrive_as_they_are_written(stack: Stack, tmp_path: Path) -> None:
     texts = dict(
         enumerate(("00123", "30s", "1.2.3", "2024-01-02", "1, 2", "fd00::1", "99999999999", "b"), 224)
@@ -161,6 +164,7 @@ def test_the_most_routes_that_validation_accepts_arrive(stack: Stack, tmp_path: 
     assert options.keys() >= {3, 6, 12, 15, 26, 67, 119}
 
 
+@pytest.mark.soak_on_kernel
 def test_a_stored_topology_with_unservable_values_keeps_working(stack: Stack, tmp_path: Path) -> None:
     settings = {"options": {"51": "300", "150": "tftp.example", "224": "kept"}, "routes": routes(40)}
     document = dhcp_site(settings, subnets=["10.1.0.0/24", "fd00:1::/48"])
@@ -196,6 +200,7 @@ def test_a_stored_topology_with_unservable_values_keeps_working(stack: Stack, tm
     assert offer("web1")[224] == b"kept"
 
 
+@pytest.mark.soak_on_kernel
 def test_the_new_keys_are_refused_while_any_host_is_too_old(stack: Stack, tmp_path: Path) -> None:
     def transact(**operation: Any) -> None:
         request = json.dumps(["vswitchctl", {"table": "Host", **operation}])

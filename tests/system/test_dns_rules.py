@@ -194,6 +194,7 @@ def test_the_target_of_an_srv_record_counts_as_an_alias(resolver):
 
 @pytest.mark.userspace_only
 @pytest.mark.skipif(not shutil.which("apt-get"), reason="apt is not installed")
+@pytest.mark.soak_on_kernel
 def test_apt_reaches_a_mirror_behind_an_srv_record_at_once(resolver, tmp_path):
     resolver.records["mirror.example.net"] = ["mirror.example.net. 60 CNAME cdn.test."]
     resolver.records["_http._tcp.mirror.example.net"] = [
@@ -304,6 +305,7 @@ def test_a_connection_outlives_its_address_and_ends_with_its_name(stack, resolve
         until(lambda: not other.downloads(1), "the last download has ended")
 
 
+@pytest.mark.soak_on_kernel
 def test_the_first_matching_rule_decides(resolver, apply, document):
     resolver.records = {name: [f"{name}. 60 A 100.64.200.1"] for name in ("a.test", "b.test")}
     allow = {"direction": "out", "action": "allow", "protocol": "tcp"}
@@ -320,6 +322,7 @@ def test_the_first_matching_rule_decides(resolver, apply, document):
         assert opened.downloads()
 
 
+@pytest.mark.soak_on_kernel
 def test_addresses_survive_restarts_and_are_learned_without_the_daemon(stack, resolver):
     names = [f"{letter}.example.net" for letter in "abcd"]
     resolver.records = {name: [f"{name}. 600 A NEW"] for name in names}
@@ -359,6 +362,7 @@ def test_the_old_keeper_relays_until_the_new_one_has_loaded(stack, resolver):
     until(lambda: address_of(UPDATES), "the new keeper relays")
 
 
+@pytest.mark.soak_on_kernel
 def test_a_name_cannot_displace_other_names_or_tenants(stack, resolver):
     kept = {node: address_of(UPDATES, node) for node in ("red1", "blue1")}
     blue, first = address_of("a.example.net", "blue1"), address_of("a.example.net")
@@ -380,6 +384,7 @@ def test_another_tenant_inherits_no_addresses(resolver, apply, document):
     assert is_blocked("blue1", address)
 
 
+@pytest.mark.soak_on_kernel
 def test_trace_looks_up_a_name(stack, resolver):
     def trace(source, name, port, code):
         result = stack.call("trace", source, name, "--tcp", port)
@@ -394,6 +399,7 @@ def test_trace_looks_up_a_name(stack, resolver):
     assert "has no DNS service" in trace("db1", UPDATES, "80", 1)
 
 
+@pytest.mark.soak_on_kernel
 def test_acl_suggest_proposes_the_names_that_were_looked_up(stack, resolver, apply, document):
     document["acls"]["nothing"] = [{"direction": "out", "action": "deny"}]
     document["nodes"]["red1"]["interfaces"]["eth0"] |= {"acls": "nothing", "audit": True}

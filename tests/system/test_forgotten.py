@@ -16,6 +16,7 @@ from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.acl import process
 from tests.support.simulation.reference import Packet
+from tests.support.soak.markers import once_on_kernel
 from tests.support.traffic import packets
 from tests.support.traffic.frames import heard_until, packet_socket, socket_in
 from tests.support.traffic.pings import until_addressed, until_pinged
@@ -89,7 +90,7 @@ def lan(stack: Stack, tmp_path: Path, request: pytest.FixtureRequest) -> Iterato
     yield stack
 
 
-@pytest.mark.parametrize("lan", list(POLICIES), indirect=True)
+@pytest.mark.parametrize("lan", once_on_kernel(POLICIES), indirect=True)
 def test_who_was_asked_speaks_first_after_a_restart(lan: Stack) -> None:
     with ExitStack() as ending:
         server, asking = connected_before_a_restart(lan, ending)
@@ -100,6 +101,7 @@ def test_who_was_asked_speaks_first_after_a_restart(lan: Stack) -> None:
 
 
 @pytest.mark.parametrize("lan", ["the client accepts no connections"], indirect=True)
+@pytest.mark.soak_on_kernel
 def test_a_client_that_cannot_answer_is_asked_again(lan: Stack) -> None:
     """As a virtual machine in its switch-over: the server repeats its segment, and that asks anew."""
     with ExitStack() as ending:

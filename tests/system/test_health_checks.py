@@ -93,6 +93,7 @@ def test_failed_targets_are_unused_within_five_seconds(servers: Servers) -> None
     assert_targets_within_five_seconds(CLIENT, TCP_CHECKED, {"web2"})
 
 
+@pytest.mark.soak_on_kernel
 def test_all_commands_report_a_failed_target(shared: Stack, servers: Servers) -> None:
     assert shared.json(*TRACE)["to"] == "web1:eth0"
     assert not shared.json("verify", "balanced")["blocked"]
@@ -127,6 +128,7 @@ def test_all_targets_are_used_if_all_have_failed(shared: Stack, servers: Servers
     wait_for_targets(CLIENT, HTTP_CHECKED, {"web2"})
 
 
+@pytest.mark.soak_on_kernel
 def test_a_failed_target_stays_unused_while_the_daemon_restarts(shared: Stack, servers: Servers) -> None:
     servers["web1"].is_endless = True
     wait_until_reported(shared, {"web1"})

@@ -16,6 +16,7 @@ import pytest
 from tests.support.commands import inside
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
+from tests.support.soak.markers import once_on_kernel
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
@@ -118,6 +119,7 @@ CASES = {
     "renamed tenant": Case("red", "green", unknown="nat forward", kinds="recreated"),
     "renamed router": Case("edge", "border"),
 }
+ALWAYS_ON_KERNEL = ("revoked rule", "first ACL", "new NAT address", "renamed router")
 
 
 class Held(NamedTuple):
@@ -185,7 +187,12 @@ def held(stack: Stack, tmp_path: Path) -> Iterator[dict[str, Held]]:
         yield {name: hold(cleanup, path) for name, path in PATHS.items()}
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, id=name.replace(" ", "-")) for name in CASES])
+def case_parameter(name: str) -> object:
+    marks = [] if name in ALWAYS_ON_KERNEL else [pytest.mark.soak_on_kernel]
+    return pytest.param(name, id=name.replace(" ", "-"), marks=marks)
+
+
+@pytest.mark.parametrize("name", [case_parameter(name) for name in CASES])
 def test_the_plan_announces_the_connections_that_are_cut(
     name: str, stack: Stack, held: dict[str, Held], tmp_path: Path
 ) -> None:
@@ -233,7 +240,7 @@ ADDITIONS = {
 }
 
 
-@pytest.mark.parametrize("name", ADDITIONS)
+@pytest.mark.parametrize("name", once_on_kernel(ADDITIONS))
 def test_the_plan_announces_the_connections_that_an_addition_cuts(name, stack, tmp_path):
     replacements, expected_cut, expected_unknown = ADDITIONS[name]
     text = SITE.replace("protocol: tcp, ports: 22}", "protocol: tcp, ports: 22, from: outside}")

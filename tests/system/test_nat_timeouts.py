@@ -13,6 +13,7 @@ import yaml
 from tests.support.daemon.appctl import appctl
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import FAR, FILE, RED2, translated
+from tests.support.soak.markers import for_soak
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 
@@ -22,8 +23,8 @@ __all__ = ["translated"]
 
 PORT = 4500
 
-SILENCE = 125
-"""The zones of NAT and of the ACL must both keep the connection for more than two minutes."""
+SILENCES = [35, *for_soak([125])]
+"""The zones of NAT and of the ACL must both outlast the default timeout, and also two minutes."""
 
 
 def remaining_seconds(stack: Stack) -> list[int]:
@@ -31,7 +32,8 @@ def remaining_seconds(stack: Stack) -> list[int]:
     return [int(seconds) for seconds in re.findall(rf"dport={PORT}\b.*zone=.*timeout=(\d+)", entries)]
 
 
-def test_a_late_reply_passes_nat_and_an_acl(translated: Stack, tmp_path: Path) -> None:
+@pytest.mark.parametrize("silence", SILENCES)
+def test_a_late_reply_passes_nat_and_an_acl(translated: Stack, tmp_path: Path, silence: int) -> None:
     topology = yaml.safe_load(FILE.read_text())
     topology["acls"] = {"ssh": [{"direction": "in", "action": "allow", "protocol": "tcp", "ports": 22}]}
     topology["nodes"][RED2]["interfaces"]["eth0"]["acls"] = ["ssh"]
@@ -50,7 +52,7 @@ def test_a_late_reply_passes_nat_and_an_acl(translated: Stack, tmp_path: Path) -
         client.sendto(b"request", (FAR, PORT))
         _, mapping = server.recvfrom(100)
         assert mapping[0] == "198.51.100.10"
-        for pause in (0, SILENCE):
+        for pause in (0, silence):
             timeouts = remaining_seconds(translated)
             assert len(timeouts) == 2 and min(timeouts) >= 120, timeouts
             time.sleep(pause)

@@ -22,6 +22,7 @@ from tests.support.scenarios.fabrics import (
     link_faults,
     wait_for_bfd,
 )
+from tests.support.soak.markers import for_soak
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.runtime.time_scale import scaled
@@ -94,7 +95,7 @@ def predicted_cuts(stack, file):
     return cuts
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *for_soak([1, 2])])
 def test_packets_arrive_exactly_when_a_path_is_left(stack, tmp_path, seed):
     rng = Random(seed)
     graph = random_graph(rng)

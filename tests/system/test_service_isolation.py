@@ -113,6 +113,7 @@ def test_the_rules_alone_stop_forwarding_and_the_kernel_reports_them(service: Ho
         forwards_packets("no-such-namespace")
 
 
+@pytest.mark.soak_on_kernel
 def test_verify_and_doctor_report_an_unprotected_service(stack: Stack, service: Host) -> None:
     (topology,) = (view["name"] for view in stack.get("/topologies"))
 
@@ -130,6 +131,7 @@ def test_verify_and_doctor_report_an_unprotected_service(stack: Stack, service: 
     assert "dns" in {assumption["kind"] for assumption in stack.json("verify", topology)["assumptions"]}
 
 
+@pytest.mark.soak_on_kernel
 def test_a_new_daemon_protects_a_running_service(stack: Stack, service: Host) -> None:
     dnsmasq = (service_directory() / "pid").read_text()
     stack.kill_daemon()

@@ -160,6 +160,7 @@ def second_network():
         run("ip", "netns", "delete", "guest")
 
 
+@pytest.mark.soak_on_kernel
 def test_a_trace_agrees_with_the_host(stack, apply):
     closed = (
         TOPOLOGY.replace(f'"{WEB6}/80"]', f'"{WEB6}/80"], acls: closed')
@@ -184,6 +185,7 @@ def test_a_trace_agrees_with_the_host(stack, apply):
         assert code == 2 and "does not lead to 192.168.122.2" in output, output
 
 
+@pytest.mark.soak_on_kernel
 def test_destroy_returns_when_the_host_is_as_before(stack, apply):
     def count_events():
         return " ".join(stack.cli("events").split()).count("topology t was destroyed")
@@ -275,6 +277,7 @@ def test_a_default_route_from_router_advertisements_stays(apply):
         run("sh", "-c", "ip -6 route flush default; ip route add ::/0 via fe80::1 dev eth0")
 
 
+@pytest.mark.soak_on_kernel
 def test_the_router_follows_a_new_address_and_a_new_default_route(applied):
     with serving(PROVIDER, "web1"):
         script = f"""
@@ -328,6 +331,7 @@ def test_the_host_reports_a_smaller_ipv6_mtu_from_its_own_address(applied):
     assert f"From {HOST6} icmp_seq=1 Packet too big: mtu=1400" in output
 
 
+@pytest.mark.soak_on_kernel
 def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
     assert exit_faults(stack) == []
     run("iptables", "-P", "FORWARD", "DROP")

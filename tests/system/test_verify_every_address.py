@@ -17,6 +17,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.support.scenarios.nat import outside
+from tests.support.soak.markers import once_on_kernel
 from tests.support.traffic.frames import socket_in
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until_no_problems
@@ -197,7 +198,7 @@ def still_carrying(connections) -> set[Attempt]:
     return {attempt for attempt, (client, _) in connections.items() if select.select([client], [], [], 0)[0]}
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", once_on_kernel([1, 2]))
 def test_verify_and_open_connections_follow_the_rules_at_every_address(stack, tmp_path, seed) -> None:
     random, file = Random(seed), tmp_path / "every.json"
     ways, ended_count = set(), 0

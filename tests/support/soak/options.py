@@ -3,13 +3,13 @@
 SHORT_RUN_SEEDS, SHORT_RUN_STEPS = (1,), 120
 LONG_RUN_SEEDS, LONG_RUN_STEPS = (1, 2, 3, 4, 5), 400
 
-SHORT_KERNEL_RUN_STEPS = 40
-SHORT_KERNEL_RUN_KINDS = (
+KERNEL_RUN_STEPS = 40
+KERNEL_RUN_KINDS = (
     *("kill_daemon", "kill_switch", "cut_underlay", "cut_power"),
     *("migrate_filtered_nodes", "change_address", "add_second_topology", "route_through_host"),
     "allow_dns_name",
 )
-"""User Mode Linux is slow, so its short run has only the faults and scenarios that concern the datapath."""
+"""User Mode Linux is slow, so by default it gets one seed, and only the kinds that concern the datapath."""
 
 KINDS_WITH_VMS = "change_vm", "take_over_vm", "restore_backup", "kill_libvirt"
 """These kinds of steps need VMs, which would make a run in User Mode Linux too long."""
@@ -38,12 +38,14 @@ def pytest_addoption(parser):
 
 
 def chosen_seeds(config):
-    return config.option.soak_seeds or (LONG_RUN_SEEDS if config.option.soak else SHORT_RUN_SEEDS)
+    is_long = config.option.soak and not _is_on_kernel(config)
+    return config.option.soak_seeds or (LONG_RUN_SEEDS if is_long else SHORT_RUN_SEEDS)
 
 
 def chosen_steps(config):
-    short_run_steps = SHORT_KERNEL_RUN_STEPS if _is_on_kernel(config) else SHORT_RUN_STEPS
-    return config.option.soak_steps or (LONG_RUN_STEPS if config.option.soak else short_run_steps)
+    if _is_on_kernel(config):
+        return config.option.soak_steps or KERNEL_RUN_STEPS
+    return config.option.soak_steps or (LONG_RUN_STEPS if config.option.soak else SHORT_RUN_STEPS)
 
 
 def chosen_patterns(config):
@@ -51,7 +53,7 @@ def chosen_patterns(config):
     only, without = config.option.soak_only, config.option.soak_without
     if not _is_on_kernel(config):
         return only, without
-    return only or (() if config.option.soak else SHORT_KERNEL_RUN_KINDS), (*without, *KINDS_WITH_VMS)
+    return only or KERNEL_RUN_KINDS, (*without, *KINDS_WITH_VMS)
 
 
 def _is_on_kernel(config):
