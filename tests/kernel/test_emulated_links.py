@@ -16,6 +16,7 @@ from tests.support.commands import run
 from tests.support.scenarios.emulation import (
     bfd_flaps,
     connected,
+    count_arrivals,
     dropped_frames,
     emulate_endpoint,
     emulated,
@@ -110,6 +111,42 @@ def test_loss_and_jitter_are_as_predicted(stack, tmp_path, datapath_type):
     print(f"{datapath_type}: loss {loss:.3f}, shortest round trip {min(times)} s")
     assert loss == pytest.approx(0.269, abs=4 * math.sqrt(0.269 * 0.731 / count))
     assert 0.020 <= min(times) < 0.035
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize("datapath_type", DATAPATHS)
+def test_small_packets_on_their_way_take_no_room_in_the_queue(stack, tmp_path, datapath_type):
+    """The link has up to 200 of these packets on their way, but could carry only 17 of full size."""
+    document = fabric([emulated("a", "b", rate="200kbit", delay="1s", queue=30)], "ab")
+    apply(stack, on_datapath(document, datapath_type), tmp_path)
+    until(lambda: round_trips("at-a", FAR, count=1, interval=1), "the path works")
+    assert count_arrivals("at-a", "at-b", FAR, count=400, size=20, interval=0.005) == 400
+
+
+@pytest.mark.alone
+def test_the_queue_has_its_length_whatever_the_delay(stack, tmp_path):
+    document = fabric([link("a", "b")], "ab")
+    for delay, queue in (("0s", 10), ("2s", 10), ("2s", 20)):
+        document["links"] = [emulated("a", "b", rate="64kbit", delay=delay, queue=queue)]
+        apply(stack, document, tmp_path)
+        until(lambda: count_arrivals("at-a", "at-b", FAR, count=1, size=1, interval=0), "the path works")
+        arrived = count_arrivals("at-a", "at-b", FAR, count=40, size=1472, interval=0)
+        # The bucket of an idle link lets two frames pass, and a third does not wait because it is being sent.
+        assert queue <= arrived <= queue + 3
+
+
+def test_the_daemon_takes_over_a_link_whose_netem_is_also_its_queue(stack, tmp_path):
+    """Release 0.11.0 has left such links."""
+    apply(stack, fabric([emulated("a", "b", rate="200kbit", delay="1s", queue=30)], "ab"), tmp_path)
+    stack.kill_daemon()
+    for device in devices("a", "b"):
+        run("tc", *f"qdisc del dev {device} parent 7602:1".split())
+        run("tc", *f"qdisc change dev {device} parent 7601:1 handle 7602: netem limit 47 delay 1s".split())
+    arrived_before = count_arrivals("at-a", "at-b", FAR, count=200, size=20, interval=0.005)
+    stack.cli("up")
+    until(lambda: stack.in_sync(NAME), "the topology is in sync")
+    assert 0 < arrived_before < 200
+    assert count_arrivals("at-a", "at-b", FAR, count=200, size=20, interval=0.005) == 200
 
 
 def test_loss_hits_single_frames_of_a_large_segment(stack, tmp_path):

@@ -33,6 +33,16 @@ def qdiscs(device, *namespace):
     return json.loads(run("tc", *namespace, "-j", "qdisc", "show", "dev", device))
 
 
+def spared_frames():
+    (root,) = json.loads(run("tc", "-n", "at-a", "-j", "qdisc", "show", "dev", "eth0", "root"))
+    return root["options"]["direct_packets_stat"]
+
+
+def reply_to_health_check(network):
+    to_prober = mac_bytes(health_check_mac(NAME, network))[:5] + b"\3"
+    return to_prober + bytes.fromhex("020000000002 0800 4500 0000 0000 0000 4006")
+
+
 def rate_of(device, *namespace):
     """Return the rate that tc(8) shows in bit/s, or None."""
     rates = [qdisc["options"]["rate"] for qdisc in qdiscs(device, *namespace) if qdisc["kind"] == "tbf"]
@@ -135,10 +145,6 @@ def test_only_probes_bypass_the_emulation(stack, tmp_path):
     emulate_endpoint(document, "at-a", rate="9mbit")
     apply(stack, document, tmp_path)
 
-    def spared_frames():
-        (root,) = json.loads(run("tc", "-n", "at-a", "-j", "qdisc", "show", "dev", "eth0", "root"))
-        return root["options"]["direct_packets_stat"]
-
     with connected("at-a", "at-b", FAR) as (client, server):
         before = spared_frames()
         for _ in range(50):
@@ -148,13 +154,41 @@ def test_only_probes_bypass_the_emulation(stack, tmp_path):
     with run_in_namespace("at-a", lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as raw:
         arp = bytes.fromhex("020000000001 020000000002 0806")
         # The reply to an HTTP check can fill a frame.
-        to_prober = mac_bytes(health_check_mac(NAME, "blue"))[:5] + b"\3"
-        reply = to_prober + bytes.fromhex("020000000002 0800 4500 0000 0000 0000 4006")
+        reply = reply_to_health_check("blue")
         for header, length, is_spared in ((arp, 128, True), (arp, 129, False), (reply, 1400, True)):
             before = spared_frames()
             for _ in range(50):
                 raw.sendto(header.ljust(length, b"\0"), ("eth0", 0))
             assert (spared_frames() - before >= 50) == is_spared
+
+
+def test_more_health_checks_are_spared_than_one_filter_can_match(stack, tmp_path):
+    document = fabric([link("a", "b")], "ab")
+    emulate_endpoint(document, "at-a", rate="9mbit")
+    names = [f"n{number}" for number in range(210)]
+    for number, name in enumerate(names):
+        document["networks"][name] = {"subnets": [f"10.2.{number}.0/24"], "gateway": [f"10.2.{number}.1"]}
+    document["networks"]["web"]["gateway"] = ["10.1.0.254"]
+    document["networks"]["wan"] = {"subnets": ["192.0.2.0/24"], "gateway": ["192.0.2.2"]}
+    outside = {"network": "wan", "ip": ["192.0.2.1/24"]}
+    document["nodes"]["isp"] = {"kind": "namespace", "bridge": "a", "interfaces": {"eth0": outside}}
+    router = {
+        "outside": "wan",
+        "nat": "192.0.2.9",
+        "routes": [{"to": "0.0.0.0/0", "via": "192.0.2.1"}],
+        "forwards": [{"port": 80, "to": "at-b:eth0", "check": "tcp"}],
+    }
+    copies = 10  # The namespace sends a few probes of its own.
+    for count in (210, 20):
+        document["routers"] = {"edge": {**router, "networks": ["web", *names[:count]]}}
+        for name in names[count:]:
+            del document["networks"][name]
+        apply(stack, document, tmp_path)
+        before = spared_frames()
+        with run_in_namespace("at-a", lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as raw:
+            for name in copies * names:
+                raw.sendto(reply_to_health_check(name).ljust(60, b"\0"), ("eth0", 0))
+        assert (spared_frames() - before) // copies == count
 
 
 def test_trace_covers_all_equal_paths_and_linux_bridges(stack, tmp_path):

@@ -7,7 +7,7 @@ import socket
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -17,6 +17,8 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios.fabrics import ports_with_bfd
 from tests.support.traffic.tcp_path import tcp_path
 from vswitchctl.drivers.netns import run_in_namespace
+
+_SO_RCVBUFFORCE = 33  # asm-generic/socket.h
 
 
 def emulated(a: str, b: str, cost: int = 1, **values: Any) -> dict[str, Any]:
@@ -90,6 +92,25 @@ def overloading(namespace: str, address: str, rate: int) -> Iterator[None]:
         finally:
             stop.set()
             sending.result()
+
+
+def count_arrivals(source: str, target: str, address: str, *, count: int, size: int, interval: float) -> int:
+    """Send UDP datagrams at least `interval` seconds apart, and count them until none comes for 3 seconds."""
+    sender = run_in_namespace(source, lambda: socket.socket(type=socket.SOCK_DGRAM))
+    receiver = run_in_namespace(target, lambda: socket.socket(type=socket.SOCK_DGRAM))
+    with sender, receiver:
+        receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 24)
+        receiver.bind((address, 0))
+        receiver.settimeout(3)
+        for _ in range(count):
+            sender.sendto(bytes(size), receiver.getsockname())
+            time.sleep(interval)
+        arrived = 0
+        with suppress(TimeoutError):
+            while arrived < count:
+                receiver.recv(size)
+                arrived += 1
+    return arrived
 
 
 def bfd_flaps(stack: Stack) -> dict[str, str]:

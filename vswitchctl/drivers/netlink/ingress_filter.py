@@ -136,17 +136,19 @@ def _set_redirect(index: int, kind: Redirect) -> bytes:
     return set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
 
 
-def set_program(index: int, program: bytes, verdict_attribute: bytes, hook: int = INGRESS_HOOK) -> bytes:
+def set_program(
+    index: int, program: bytes, verdict_attribute: bytes, hook: int = INGRESS_HOOK, handle: int = HANDLE
+) -> bytes:
     """Return the request that adds or replaces vswitchctl's filter on a hook, or on a qdisc with classes."""
     length = struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES)
     options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + verdict_attribute
-    body = _filter(index, hook) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
+    body = _filter(index, hook, handle) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
     return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
 
 
-def delete_filter(index: int) -> bytes:
+def delete_filter(index: int, hook: int = INGRESS_HOOK, handle: int = HANDLE) -> bytes:
     """Return the request that deletes vswitchctl's tc filter and leaves the qdisc in place."""
-    return request(rtnl.RTM_DELTFILTER, 0, _filter(index))
+    return request(rtnl.RTM_DELTFILTER, 0, _filter(index, hook, handle))
 
 
 def read_filters(channel: Channel, index: int) -> IngressFilters:
@@ -172,10 +174,11 @@ def has_program(channel: Channel, index: int, program: bytes) -> bool:
 def read_programs(channel: Channel, index: int, hook: int) -> list[bytes]:
     """Return the BPF program of each filter on a hook, which is empty for the filter of another program.
 
-    Raises ApplyError.
+    vswitchctl's filters have consecutive handles, and are returned in that order. Raises ApplyError.
     """
     filters = (body for body in _dump(channel, index, hook) if _handle_of(body) != 0)
-    return [_our_options(body).get(TCA_BPF_OPS, b"") for body in filters]
+    numbered = enumerate(sorted(filters, key=_handle_of), HANDLE)
+    return [_our_options(body, handle).get(TCA_BPF_OPS, b"") for handle, body in numbered]
 
 
 def has_egress_filters(channel: Channel, index: int) -> bool:
@@ -193,8 +196,8 @@ def _qdisc(index: int, kind: str) -> bytes:
     return QDISC.pack(0, index, QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(TCA_KIND, kind.encode() + b"\0")
 
 
-def _filter(index: int, hook: int = INGRESS_HOOK) -> bytes:
-    return QDISC.pack(0, index, HANDLE, hook, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
+def _filter(index: int, hook: int, handle: int) -> bytes:
+    return QDISC.pack(0, index, handle, hook, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
 
 
 def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
@@ -217,12 +220,12 @@ def _our_kind(body: bytes) -> IngressFilter | None:
     return _KINDS.get(program) or OwnAddresses(program)
 
 
-def _our_options(body: bytes) -> Mapping[int, bytes]:
+def _our_options(body: bytes, our_handle: int = HANDLE) -> Mapping[int, bytes]:
     """Return the options in the netlink message of a tc filter, unless the filter is another program's."""
     _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
     fields = attributes(body, QDISC.size)
     in_first_chain = not any(fields.get(TCA_CHAIN, b""))  # The chain number is missing or 0.
-    if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
+    if (handle, priority_and_protocol) != (our_handle, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
         return {}
     if fields.get(TCA_KIND) != b"bpf\0":
         return {}

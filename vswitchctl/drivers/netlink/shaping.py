@@ -5,7 +5,11 @@ Every such device has the same tree, so that a new value changes it in place and
     htb 7600:           A filter sends vswitchctl's probes to the direct queue of htb, past the rest.
       class 7600:1      This class has no limit of its own.
         tbf 7601:       It limits the rate, and splits GSO packets, so that netem sees single frames.
-          netem 7602:   It delays, loses and queues the frames. A kernel without netem gets a pfifo.
+          netem 7602:   It delays and loses frames. It is left out if the kernel has no netem.
+            pfifo 7603: The frames wait here for the rate.
+
+netem passes a frame to its child only after the delay (netem_dequeue in net/sched/sch_netem.c), so the frames
+that are on their way take no room in the queue.
 
 The handle of the root is the ownership mark. The structures come from linux/pkt_sched.h. pyroute2 is not
 used, because it encodes neither classic BPF nor the 64-bit attributes of tbf and netem.
@@ -14,7 +18,6 @@ used, because it encodes neither classic BPF nor the 64-bit attributes of tbf an
 from __future__ import annotations
 
 import errno
-import math
 import struct
 import sys
 from collections.abc import Collection, Iterator, Mapping
@@ -28,7 +31,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.ingress_filter import TCA_KIND, TCA_OPTIONS
 from vswitchctl.drivers.netlink.message import HEADER, LO_INDEX, QDISC, attribute, request
 from vswitchctl.drivers.netlink.parse import Link, attributes
-from vswitchctl.drivers.netlink.spared_probes import gateways_of_program, spared_probes_program
+from vswitchctl.drivers.netlink.spared_probes import gateways_of_programs, spared_probes_programs
 from vswitchctl.drivers.netns import run_in_thread
 from vswitchctl.drivers.syscalls import unshare
 from vswitchctl.errors import ApplyError
@@ -37,7 +40,7 @@ from vswitchctl.model.state.shaping import ALL_LOST, DAMAGED, Shaping
 _HTB: Final = 0x7600_0000
 _TBF: Final = 0x7601_0000
 _NETEM: Final = 0x7602_0000
-_PFIFO: Final = 0x7603_0000  # A qdisc can replace one of another kind only if their handles differ.
+_PFIFO: Final = 0x7603_0000
 _FIRST_CLASS: Final = 1
 _MAJOR: Final = 0xFFFF_0000
 
@@ -73,10 +76,11 @@ _DIRECT_QUEUE: Final = 1000
 _HEADERS: Final = 22
 """A frame is longer than the MTU by an Ethernet header and at most two VLAN tags."""
 
-_FULL_FRAME_BITS: Final = 1514 * 8
-
 _MAX_FRAMES_ON_THE_WAY: Final = 100_000
-"""This bounds the memory of a link with a high rate and a long delay. It suffices for 120 ms at 10gbit."""
+"""This bounds the memory of a link with a long delay.
+
+It cannot follow from the rate, because netem also delays the frames that the queue will drop.
+"""
 
 _BURST_SECONDS: Final = 0.01
 """tbf can catch up on this much time, so that a late timer does not lower the rate."""
@@ -132,24 +136,31 @@ def create_root(index: int) -> Iterator[bytes]:
 
 
 def set_values(index: int, shaping: Shaping, mtu: int, *, netem: bool, at_bridge: bool) -> Iterator[bytes]:
-    """Yield the requests that add the rest of the tree, or change it in place."""
+    """Yield the requests that add the other qdiscs, or change them in place."""
     yield _set_qdisc(index, _TBF, _HTB | _FIRST_CLASS, "tbf", _tbf_options(shaping, mtu))
     if netem:
         yield _set_qdisc(index, _NETEM, _TBF | _FIRST_CLASS, "netem", _netem_options(shaping))
+        yield _set_qdisc(index, _PFIFO, _NETEM | _FIRST_CLASS, "pfifo", _U32.pack(shaping.queue))
     else:
         limit = min(shaping.queue, max(2, _SHORT_QUEUE_BYTES // mtu)) if at_bridge else shaping.queue
         yield _set_qdisc(index, _PFIFO, _TBF | _FIRST_CLASS, "pfifo", _U32.pack(limit))
-    if shaping.spares_probes:
-        # The handle of htb itself selects the direct queue (htb_classify in net/sched/sch_htb.c).
-        direct = attribute(_TCA_BPF_CLASSID, _U32.pack(_HTB))
-        yield ingress_filter.set_program(
-            index, spared_probes_program(shaping.checking_gateways), direct, _HTB
-        )
 
 
-def is_changeable(before: Shaping | None, after: Shaping) -> bool:
-    """Check whether `set_values` alone turns one tree into the other."""
-    return before is not None and before != DAMAGED and before.spares_probes == after.spares_probes
+def set_filters(index: int, before: Shaping | None, after: Shaping) -> Iterator[bytes]:
+    """Yield the requests for the filters that spare the probes. `before` is None if the root is new."""
+    # The handle of htb itself selects the direct queue (htb_classify in net/sched/sch_htb.c).
+    direct = attribute(_TCA_BPF_CLASSID, _U32.pack(_HTB))
+    programs = _programs_by_handle(after)
+    for handle, program in programs.items():
+        yield ingress_filter.set_program(index, program, direct, _HTB, handle)
+    for handle in _programs_by_handle(before).keys() - programs.keys():
+        yield ingress_filter.delete_filter(index, _HTB, handle)
+
+
+def _programs_by_handle(shaping: Shaping | None) -> dict[int, bytes]:
+    if shaping is None or not shaping.spares_probes:
+        return {}
+    return dict(enumerate(spared_probes_programs(shaping.checking_gateways), ingress_filter.HANDLE))
 
 
 def _tbf_options(shaping: Shaping, mtu: int) -> bytes:
@@ -179,9 +190,8 @@ def _netem_options(shaping: Shaping) -> bytes:
 
 
 def _netem_limit(shaping: Shaping) -> int:
-    """Add the frames that are on their way to those that wait, because the limit of netem counts both."""
-    bits_on_the_way = (shaping.rate or 0) * (shaping.delay + shaping.jitter) / 10**6
-    return shaping.queue + min(math.ceil(bits_on_the_way / _FULL_FRAME_BITS), _MAX_FRAMES_ON_THE_WAY)
+    """Return how many frames netem may hold. Without a rate, no frame waits, and `queue` sets this limit."""
+    return shaping.queue if shaping.rate is None else shaping.queue + _MAX_FRAMES_ON_THE_WAY
 
 
 def _rate(bytes_per_second: int) -> bytes:
@@ -242,9 +252,10 @@ def _decode(tree: _Tree, programs: list[bytes]) -> Shaping:
     """Decode a device's qdiscs and filters. A program in the device's namespace may have changed them."""
     tbf = tree.get((_TBF, _HTB | _FIRST_CLASS, b"tbf"))
     netem = tree.get((_NETEM, _TBF | _FIRST_CLASS, b"netem"))
-    has_leaf = netem is not None or (_PFIFO, _TBF | _FIRST_CLASS, b"pfifo") in tree
-    gateways = gateways_of_program(programs[0]) if programs else ()
-    if tbf is None or not has_leaf or gateways is None or len(programs) > 1:
+    parent_of_queue = _TBF if netem is None else _NETEM
+    pfifo = tree.get((_PFIFO, parent_of_queue | _FIRST_CLASS, b"pfifo"))
+    gateways = gateways_of_programs(programs) if programs else ()
+    if tbf is None or pfifo is None or gateways is None:
         return DAMAGED
     tbf_fields = attributes(tbf, 0)
     rate_spec, _, queue = _TBF_OPTIONS.unpack_from(tbf_fields[_TCA_TBF_PARMS])
@@ -253,6 +264,8 @@ def _decode(tree: _Tree, programs: list[bytes]) -> Shaping:
     shaping = Shaping(None if rate == _UNLIMITED else rate * 8, 0, 0, 0, queue, bool(programs), gateways)
     if netem is None:
         return shaping
+    if pfifo != _U32.pack(queue):
+        return DAMAGED
     limit, loss, gap, duplication = _NETEM_OPTIONS.unpack_from(netem)
     netem_fields = attributes(netem, _NETEM_OPTIONS.size)
     shaping = shaping._replace(

@@ -1,4 +1,4 @@
-"""Build the tc filter that selects the frames with which vswitchctl detects failures.
+"""Build the tc filters that select the frames with which vswitchctl detects failures.
 
 These are BFD between bridges, the ARP and neighbour discovery that probe next hops, and the health checks of
 port forwards. An emulated link sends them at once, so that its declared values do not count as a failure.
@@ -47,9 +47,20 @@ _WITHOUT_BRIDGE_NUMBER: Final = 0xFF00
 _MATCH: Final = Instruction(bpf.RETURN, 0xFFFFFFFF)
 _NO_MATCH: Final = Instruction(bpf.RETURN, 0)
 
+_GATEWAYS_PER_PROGRAM: Final = 16
+"""A program may have 4,096 instructions (BPF_MAXINSNS), and a gateway needs 20.
 
-def spared_probes_program(gateways: Sequence[CheckingGateway]) -> bytes:
-    """Return the BPF program that matches the probes. `gateways` are the sources of health checks."""
+However, the kernel reports a changed filter only if it fits a page (tfilter_notify in net/sched/cls_api.c).
+"""
+
+
+def spared_probes_programs(gateways: Sequence[CheckingGateway]) -> list[bytes]:
+    """Return BPF programs that together match the probes. `gateways` are the sources of health checks."""
+    starts = range(0, max(1, len(gateways)), _GATEWAYS_PER_PROGRAM)
+    return [_program(gateways[start : start + _GATEWAYS_PER_PROGRAM]) for start in starts]
+
+
+def _program(gateways: Sequence[CheckingGateway]) -> bytes:
     bfd_mac = mac_bytes(BFD_MAC)
     return bpf.assemble(
         [
@@ -116,18 +127,21 @@ def _match_mac(offset: int, mac: str, mask: int, otherwise: str) -> Iterator[Lin
     yield _MATCH
 
 
-def gateways_of_program(program: bytes) -> tuple[CheckingGateway, ...] | None:
-    """Return the argument from which `spared_probes_program` has built a program, or None if it has not."""
-    compared = _compared_values(program)[len(_compared_values(spared_probes_program(()))) :]
-    gateways = []
+def gateways_of_programs(programs: list[bytes]) -> tuple[CheckingGateway, ...] | None:
+    """Return the argument from which `spared_probes_programs` has built programs, or None if it has not."""
+    gateways: list[CheckingGateway] = []
+    for program in programs:
+        gateways += _compared_gateways(program)
+    is_ours = len(set(gateways)) == len(gateways) and spared_probes_programs(gateways) == programs
+    return tuple(gateways) if is_ours else None
+
+
+def _compared_gateways(program: bytes) -> Iterator[CheckingGateway]:
+    compared = _compared_values(program)[len(_compared_values(_program(()))) :]
     # `_match_health_checks` compares the halves of the probes' MAC address twice, and then the gateway.
     while len(compared) >= 7:
         probe_high, probe_low, _, _, address, high, low, *compared = compared
-        gateways.append(
-            CheckingGateway(str(IPv4Address(address)), _mac(high, low), _mac(probe_high, probe_low))
-        )
-    is_ours = len(set(gateways)) == len(gateways) and spared_probes_program(gateways) == program
-    return tuple(gateways) if is_ours else None
+        yield CheckingGateway(str(IPv4Address(address)), _mac(high, low), _mac(probe_high, probe_low))
 
 
 def _compared_values(program: bytes) -> list[int]:

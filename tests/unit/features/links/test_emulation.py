@@ -15,7 +15,7 @@ from vswitchctl.cli.plan_text import traffic_lines
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.tracing.emulation import predict_way
 from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Exit, Walk
-from vswitchctl.drivers.netlink.spared_probes import gateways_of_program, spared_probes_program
+from vswitchctl.drivers.netlink.spared_probes import gateways_of_programs, spared_probes_programs
 from vswitchctl.errors import Conflict
 from vswitchctl.features.links.plan import refuse_without_netem
 from vswitchctl.model.state.intent import Stored
@@ -215,8 +215,7 @@ def test_only_our_own_filter_is_recognised():
         CheckingGateway("10.1.0.1", "02:00:00:00:01:01", "02:00:00:00:02:00"),
         CheckingGateway("10.1.0.1", "02:00:00:00:03:01", "02:00:00:00:04:00"),
     )
-    program = spared_probes_program(gateways)
-    assert gateways_of_program(program) == gateways
-    assert gateways_of_program(program[8:]) is None
-    assert gateways_of_program(program + program) is None
-    assert gateways_of_program(b"") is None
+    (program,) = spared_probes_programs(gateways)
+    assert gateways_of_programs([program]) == gateways
+    for altered in ([program[8:]], [program + program], [program, program], [b""], [program, b""]):
+        assert gateways_of_programs(altered) is None
