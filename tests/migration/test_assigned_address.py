@@ -81,7 +81,6 @@ def test_a_chosen_address_holds_through_a_migration_and_a_new_vm(site: GuestLab)
     site.virsh("hv2", "destroy", "shop")
     site.virsh("hv2", "undefine", "shop")
     assert install(site, "hv2") == ADDRESS
-    at_client(site, "ip", "neighbour", "flush", "dev", "eth0")
     check_address_name_and_acl(site)
     assert until(lambda: nic_on(site, "hv2"), "hv3 knows only the new VM")["mac"] != first["mac"]
 

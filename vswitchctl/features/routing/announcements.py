@@ -1,10 +1,11 @@
-"""Send gratuitous ARP and neighbour advertisements when a topology change moves an IP address.
+"""Send gratuitous ARP and neighbour advertisements when an edit or libvirt moves an IP address.
 
 Otherwise, neighbours would cache the old MAC address for 45 s (Linux) or for hours (routers). Each daemon
 announces on its own ports, after installing its flows.
 
-A daemon that was stopped during a change cannot tell what has moved, and announces all addresses. It does so
-only to its own endpoints, because a host that has just started could mislead a physical switch.
+A daemon that was stopped during an edit announces all addresses, and otherwise those that have passed to
+another VM meanwhile. It tells only its own endpoints, because a host that has just started could mislead a
+physical switch.
 
 NAT addresses are also announced when they are added, when an uplink comes up, and at startup. Only the
 announcements of the translating host reach the LAN.
@@ -15,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
+from pathlib import Path
 from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
@@ -29,6 +31,7 @@ from vswitchctl.features.routing.moved_addresses import (
     holders,
 )
 from vswitchctl.features.routing.outer_addresses import Placement, placements
+from vswitchctl.features.routing.saved_holders import SavedHolders
 from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
@@ -52,16 +55,22 @@ If a remembered address is reused with a different MAC address, the daemon annou
 """
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _CachedTopology:
     """A snapshot of a topology, used to detect IP addresses that move in the next version.
 
-    `holders` maps each IP address to the last interface or gateway that used it.
+    `holders` maps each IP address to the last interface or gateway that used it. The addresses in `released`
+    have no holder at present.
     """
 
     stored: Stored
     holders: dict[Address, Holder]
+    released: frozenset[Address]
     items: Items
+
+    def is_held_by(self, address: Address, mac: int) -> bool:
+        holder = self.holders.get(address)
+        return holder is not None and holder.mac == mac and address not in self.released
 
 
 class TopologyAddress(NamedTuple):
@@ -85,21 +94,17 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     )
     is_rate_limited = True
 
-    def __init__(self) -> None:
+    def __init__(self, state_dir: Path) -> None:
+        self._saved = SavedHolders(state_dir)
         self._known: dict[str, _CachedTopology] = {}
         self._outer: dict[str, dict[Address, Placement]] = {}
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[TopologyAddress]]:
         applied = _generations(last_pass)
+        known_before = tuple(self._known.values())
         for name, stored in last_pass.intent.items():
             if applied.get(name) == stored.generation:
-                has_missed_change = name not in self._known and name in last_pass.edited_while_stopped
-                outer = self._new_outer(last_pass.views[name], last_pass)
-                addresses = dict.fromkeys((*self._moved(name, stored), *outer))
-                subjects = [TopologyAddress(name, address) for address in addresses]
-                if has_missed_change:
-                    others = (address for address in self._known[name].holders if address not in addresses)
-                    subjects += [TopologyAddress(name, address, only_to_endpoints=True) for address in others]
+                subjects = self._find_subjects(name, stored, last_pass)
                 if subjects:
                     yield Announcement(
                         subjects=subjects,
@@ -109,6 +114,8 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         for name in self._known.keys() - applied.keys():
             del self._known[name]
             self._outer.pop(name, None)
+        if tuple(self._known.values()) != known_before:
+            self._saved.save({name: cached.holders for name, cached in self._known.items()})
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyAddress]:
         @cache
@@ -133,25 +140,40 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     def _exists(self, topology: str) -> bool:
         return topology in self._known
 
-    def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
-        """Yield the IP addresses that a topology change has moved to another MAC address or bridge.
+    def _find_subjects(self, name: str, stored: Stored, last_pass: Pass) -> list[TopologyAddress]:
+        was_known = name in self._known
+        outer = dict.fromkeys(self._new_outer(last_pass.views[name], last_pass))
+        moved = self._moved(name, stored)
+        if not was_known and name in last_pass.edited_while_stopped:
+            cached = self._known[name]
+            moved = [address for address in cached.holders if address not in cached.released]
+        subjects = [
+            TopologyAddress(name, address, only_to_endpoints=not was_known)
+            for address in moved
+            if address not in outer
+        ]
+        return subjects + [TopologyAddress(name, address) for address in outer]
 
-        For a VM migration, only record the new location, so that this host does not announce the departed VM
-        later.
+    def _moved(self, name: str, stored: Stored) -> list[Address]:
+        """Return the IP addresses that have moved to another MAC address or bridge, except by a migration.
+
+        The destination announces a migrated VM. Only record its new location, so that this host does not
+        announce the departed VM later.
         """
         cached = self._known.get(name)
         if cached is not None and _has_same_layout(cached.stored, stored):
             cached.stored = stored
-            return
+            return []
         items = Items(None if cached is None else cached.items.entries)
         current = holders(stored.topology, items)
-        former = {} if cached is None else cached.holders
-        if cached is not None and cached.stored.generation != stored.generation:
-            yield from find_moved_addresses(former, current)
-        released = [(address, holder) for address, holder in former.items() if address not in current]
-        self._known[name] = _CachedTopology(
-            stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current}, items
-        )
+        former = self._saved.take(name) if cached is None else cached.holders
+        moved = list(find_moved_addresses(former, current))
+        if cached is not None and cached.stored.generation == stored.generation:
+            moved = [address for address in moved if not cached.is_held_by(address, current[address].mac)]
+        absent = [(address, holder) for address, holder in former.items() if address not in current]
+        released = dict(absent[-MAX_RELEASED_ADDRESSES:])
+        self._known[name] = _CachedTopology(stored, released | current, frozenset(released), items)
+        return moved
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
         """Return the external NAT addresses that need a new announcement, such as a gratuitous ARP.

@@ -17,7 +17,7 @@ from vswitchctl.compiler.endpoints import (
 from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.model.document.node_index import NetworkEndpoint, index_nodes
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import LinuxBridge, Topology
+from vswitchctl.model.topology import LinuxBridge, Topology, Vm
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_ranges
 from vswitchctl.topology.queries.routing import routed_subnets
@@ -51,6 +51,7 @@ class Holder(NamedTuple):
     end: str
     router: bool
     outer: bool = False
+    is_vm: bool = False
 
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
@@ -107,7 +108,7 @@ def _interface_holders(
     interface = node.interfaces[key]
     # A topology with only this node derives the same MAC address, and keeps the cache key small.
     mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology_name, "nodes": {name: node}}).endpoint_mac(end)
-    holder = Holder(mac_number(mac), switch, end, interface.router)
+    holder = Holder(mac_number(mac), switch, end, interface.router, is_vm=isinstance(node, Vm))
     addresses = exclusive_addresses(end, map(host_range, interface.ip), shared)
     return {Address(interface.network, *address): holder for address in addresses}
 

@@ -6,4 +6,4 @@ from vswitchctl.features.routing.announcements import MovedAddresses
 from vswitchctl.features.routing.local_gateways import LocalGateways
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 
-HOOKS = RuntimeHooks(announcements=lambda context: [MovedAddresses(), LocalGateways()])
+HOOKS = RuntimeHooks(announcements=lambda context: [MovedAddresses(context.state_dir), LocalGateways()])

@@ -103,7 +103,7 @@ def test_a_bridge_that_does_not_reach_the_machine_does_not_speak_for_it() -> Non
 
 
 def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, tmp_path
 ) -> None:
     monkeypatch.setattr(announce, "ANNOUNCE_INTERVAL", 0.0)
     monkeypatch.setattr(announce, "_ports", lambda *_: PORTS)
@@ -119,7 +119,7 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
         ),
         at=lambda _: SimpleNamespace(openflow=SimpleNamespace(send_frames=sent.__setitem__)),
     )
-    announcer = Announcer(loop, announce.MovedAddresses())
+    announcer = Announcer(loop, announce.MovedAddresses(tmp_path))
 
     def announced(now: Topology, generation: int) -> dict[str, list[int]]:
         sent.clear()
@@ -132,10 +132,15 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
     migrated = topology({"a": "10.0.0.5/24"}, {**MACHINES, "a": "br-b", "b": "br-a"})
     assert announced(migrated, 2) == {"br-a": [2, 5], "br-b": [3]}
     assert announced(migrated, 2) == {}
+    assert announced(topology({"a": "10.0.0.5/24"}), 2) == {}, "a migration starts no announcement"
+    assert announced(topology({}), 2) == {}
+    assert announced(migrated, 2) == {"br-a": [2, 5], "br-b": [3]}, "it was deleted, and created elsewhere"
 
 
 @pytest.mark.parametrize("was_edited", [True, False])
-def test_a_daemon_that_has_missed_a_change_corrects_only_its_endpoints(monkeypatch, was_edited) -> None:
+def test_a_daemon_that_has_missed_a_change_corrects_only_its_endpoints(
+    monkeypatch, tmp_path, was_edited
+) -> None:
     monkeypatch.setattr(announce, "_ports", lambda *_: PORTS)
     monkeypatch.setattr(announce, "send_to_ports", lambda ports, *_: ports)
     intent = {"t": Stored(topology({"a": "10.0.0.5/24"}), 2, {"lan": 1, "alien": 2})}
@@ -145,7 +150,7 @@ def test_a_daemon_that_has_missed_a_change_corrects_only_its_endpoints(monkeypat
         views=intent,
         edited_while_stopped=frozenset(["t"] if was_edited else []),
     )
-    source = announce.MovedAddresses()
+    source = announce.MovedAddresses(tmp_path)
     subjects = [subject for found in source.find_new(first_pass) for subject in found.subjects]
     build_frames = source.frame_builder(first_pass)
     sent = {
