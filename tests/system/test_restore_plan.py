@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import socket
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
+from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.settings import Settings
 
 stack = fresh_stack
 
@@ -128,3 +132,39 @@ def test_the_restore_announces_other_numbers_for_the_same_declaration(stack: Sta
 
     assert "Topology 'site' is declared in the backup as it is now." in said
     assert "changes the conntrack zone of server:eth0 in topology 'site'" in said
+
+
+def test_a_backup_that_a_host_could_not_read_is_refused(stack: Stack, backup: str) -> None:
+    apply(stack, SITE.replace("10.1.0.0/24}", "10.1.0.0/24, dhcp: {records: {api: server}}}"))
+    stack.cli("db", "backup", backup)
+    apply(stack, SITE)
+    remote = Settings(run_dir=stack.run_dir, state_dir=stack.state_dir).private_intent_remote
+    old_host = {"op": "insert", "table": "Host", "row": {"name": "old", "version": "0.10.0"}}
+    assert "error" not in run("ovsdb-client", "transact", remote, json.dumps([DATABASE, old_host]))
+    stack.kill_daemon()
+
+    done = stack.call("db", "restore", backup, "--yes", "--force")
+
+    stack.cli("up")
+    assert done.returncode == 1 and "too old to read" in done.stderr, done
+    assert "records" not in stack.cli("export", "site")
+
+
+def test_a_device_may_come_from_another_topology_but_not_from_the_host(stack: Stack, backup: str) -> None:
+    apply(stack, bridge_only("first"))
+    stack.cli("db", "backup", backup)
+    stack.cli("destroy", "first", "--yes")
+    run("ip", "link", "add", "br-first", "type", "bridge")
+    try:
+        refused = stack.call("db", "restore", backup, "--yes")
+        assert refused.returncode == 1 and "br-first" in refused.stderr, refused
+        assert stack.json("show", "topologies") == []
+        assert stack.json("db", "restore", backup, "--force")["topologies"] == ["first"]
+    finally:
+        run("ip", "link", "delete", "br-first")
+    until(lambda: stack.in_sync("first"), "the backup is applied")
+
+    stack.cli("destroy", "first", "--yes")
+    apply(stack, bridge_only("first").replace("name: first", "name: renamed"))
+    stack.cli("db", "restore", backup, "--yes")
+    until(lambda: stack.in_sync("first"), "the bridge is back in its first topology")

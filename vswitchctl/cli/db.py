@@ -278,6 +278,10 @@ def restore(
         Path, typer.Argument(metavar="FILE", help="A backup file that 'vswitchctl db backup' wrote.")
     ],
     yes: YesOption = False,
+    force: Annotated[
+        bool,
+        typer.Option("--force", help="Restore even if a host refuses a topology, as for a device in use."),
+    ] = False,
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
@@ -291,14 +295,15 @@ def restore(
     A single host takes over the topologies of the backup's host. If they list that host's name, this host
     takes the name, unless it has the setting 'host'.
     """
-    from vswitchctl.cli.restore_plan import show_restore_plans
+    from vswitchctl.cli.restore_plan import refuse_unreadable, show_restore_plans
     from vswitchctl.daemon import launch
     from vswitchctl.intent.copies.restore import Restore
 
     settings = launch.running_settings(_load_settings_as_root(ctx))
     restoring = Restore(settings, file)
     current, restored = restoring.read_topologies()
-    show_restore_plans(settings.api_socket, current, restored, verbose=verbose)
+    refuse_unreadable(restored, restoring.read_other_hosts())
+    show_restore_plans(settings.api_socket, current, restored, verbose=verbose, force=force)
     preview = restoring.preview()
     if not json:
         for warning in preview.warnings:

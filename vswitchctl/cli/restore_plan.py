@@ -5,15 +5,20 @@ The text goes to standard error with the other warnings, so that standard output
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from vswitchctl.api_client.client import Client
+from vswitchctl.changes.older_hosts import refuse_new_keys
 from vswitchctl.cli.common.output import print_lines, warning_line
 from vswitchctl.cli.plan import show_plan
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.intent.copies.copied_topologies import CopiedTopologies
+from vswitchctl.intent.topologies.allocation import claims
+from vswitchctl.model.document.placement import HOME
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -23,18 +28,69 @@ INAPPLICABLE_WARNINGS: Final = frozenset(("unconfirmed", "tokens-revoked"))
 """These warnings of a plan do not hold for a restore, which also replaces the confirmations and tokens."""
 
 
+def refuse_unreadable(restored: CopiedTopologies, hosts: Mapping[str, StoredHost]) -> None:
+    """Raise Conflict if a host is too old for a topology of the backup. This check needs no daemon."""
+    for stored in _decode_intact(restored, restored.names):
+        try:
+            refuse_new_keys(stored.topology, hosts)
+        except Conflict as error:
+            raise _refusal(stored.topology.name, error.message, error.remedy) from error
+
+
 def show_restore_plans(
-    socket: Path, current: CopiedTopologies, restored: CopiedTopologies, *, verbose: bool
+    socket: Path, current: CopiedTopologies, restored: CopiedTopologies, *, verbose: bool, force: bool
 ) -> None:
-    """Print the plan of each topology, or a warning if the daemon at `socket` cannot make it."""
+    """Print the plan of each topology, or a warning if the daemon at `socket` cannot make it.
+
+    Raises Conflict if a host would refuse the same change from `apply`, unless `force` is set.
+    """
     with Client(socket) as client:
         for name in sorted(current.names | restored.names):
             try:
                 _show_topology(client, name, current, restored, verbose)
+            except Conflict as error:
+                if not force and not _takes_from_another(name, current, restored):
+                    remedy = ". ".join(filter(None, (error.remedy, "To restore it anyway, add --force")))
+                    raise _refusal(name, error.message, remedy) from error
+                _warn_of_unknown_effect(name, error.message)
             except VswitchctlError as error:
                 _warn_of_unknown_effect(name, error.message)
             except Exception as error:  # noqa: BLE001  # Damaged rows must not prevent their own repair.
                 _warn_of_unknown_effect(name, repr(error))
+
+
+def _refusal(name: str, reason: str, remedy: str) -> Conflict:
+    return Conflict(
+        f"nothing was restored, because topology '{name}' of the backup is refused: {reason}", remedy
+    )
+
+
+def _takes_from_another(name: str, current: CopiedTopologies, restored: CopiedTopologies) -> bool:
+    """Check whether a topology gets a device or a name that another one gives up in the same restore.
+
+    A plan changes only one topology, so it takes that for a conflict.
+    """
+    held = _resources(current, current.names - {name})
+    kept = _resources(restored, restored.names - {name})
+    return bool(_resources(restored, restored.names & {name}) & (held - kept))
+
+
+def _resources(topologies: CopiedTopologies, names: Iterable[str]) -> set[tuple[str, str]]:
+    """Return the host and the name of everything that these topologies need for themselves."""
+    resources = set()
+    for stored in _decode_intact(topologies, names):
+        for host, resource, _entity in claims(stored.topology, vnis=stored.vnis):
+            resources.add((stored.home if host == HOME else host, resource))
+    return resources
+
+
+def _decode_intact(topologies: CopiedTopologies, names: Iterable[str]) -> list[Stored]:
+    """Leave out the damaged topologies, of which `show_restore_plans` warns."""
+    intact = []
+    for name in sorted(names):
+        with suppress(Exception):
+            intact.append(topologies.decode(name))
+    return intact
 
 
 def _warn_of_unknown_effect(name: str, reason: str) -> None:

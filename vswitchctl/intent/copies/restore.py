@@ -38,6 +38,7 @@ from vswitchctl.intent.reports.former_names import (
 from vswitchctl.intent.topologies import tables
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import APPLIED, ARRIVAL, FAILED_TUNNEL, HOST, MEMBER, MOVE, WRITE_LOG
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pki.text_keys import TextKeys
@@ -93,6 +94,12 @@ class Restore:
         current = read_rows(self._remote, self._schema)
         restored = _Plan(self._settings, self._backup, current).adopted_rows
         return CopiedTopologies(current, self._schema), CopiedTopologies(restored, self._schema)
+
+    def read_other_hosts(self) -> dict[str, StoredHost]:
+        """Return the other hosts of the site with their releases."""
+        rows = read_rows(self._remote, self._schema, (HOST,))[HOST].values()
+        others = (row for row in rows if row["name"] != self._settings.host)
+        return {row["name"]: StoredHost(row["name"], row["version"]) for row in others}
 
     def run(self) -> tuple[Path, Restored]:
         """Restore the backup in one transaction. Return a backup of the previous contents, and the result.
