@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import dns.flags
 import dns.message
 import dns.query
 import dns.rcode
@@ -53,7 +54,7 @@ acls:
 
 @pytest.fixture(autouse=True)
 def public_resolver() -> Iterator[None]:
-    """Answer every query for an address with the addresses in PUBLIC."""
+    """Answer every query for an address with the addresses in PUBLIC. NAME.alias is a CNAME for NAME."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind((RESOLVER, 53))
 
@@ -65,8 +66,13 @@ def public_resolver() -> Iterator[None]:
                 reply = dns.message.make_response(dns.message.from_wire(data))
                 (question,) = reply.question
                 kind = question.rdtype.name
+                reply.flags |= dns.flags.RA  # dnsmasq caches only the replies of a recursive resolver.
+                name = str(question.name)
+                if name.endswith(".alias."):
+                    name = name.removesuffix("alias.")
+                    reply.answer.append(dns.rrset.from_text(question.name, 60, "IN", "CNAME", name))
                 if kind in PUBLIC:
-                    reply.answer.append(dns.rrset.from_text(question.name, 60, "IN", kind, PUBLIC[kind]))
+                    reply.answer.append(dns.rrset.from_text(name, 60, "IN", kind, PUBLIC[kind]))
                 server.sendto(reply.to_wire(), client)
 
         thread = threading.Thread(target=serve)
@@ -180,3 +186,49 @@ def test_only_a_wildcard_restarts_the_service_and_the_plan_says_so(stack: Stack,
     stack.apply(write(tmp_path, {}))
     assert look_up("web1", "x.apps.web.internal") == "NXDOMAIN"
     assert look_up("web1", "git.example.org") == {PUBLIC["A"]}
+
+
+def test_the_lookup_of_a_public_alias_changes_no_record(stack: Stack, tmp_path: Path) -> None:
+    stack.apply(write(tmp_path, {"git.example.org": "10.1.0.50", "*.apps.example.org": "10.1.0.50"}))
+    for name in ("git.example.org", "a.apps.example.org"):
+        for kind, recorded in (("A", {"10.1.0.50"}), ("AAAA", set())):
+            assert PUBLIC[kind] in look_up("web1", f"{name}.alias", kind)
+            assert look_up("web1", name, kind) == recorded
+
+
+def test_a_lease_does_not_take_the_name_of_a_record(stack: Stack, tmp_path: Path) -> None:
+    stack.apply(write(tmp_path, {}))
+    leased("web1", tmp_path)
+    file = write(tmp_path, {"web1": "fd00:1::99"})
+    (announced,) = interruptions(stack, file)
+    assert announced.startswith("restarts the DHCP and DNS service of network 'web' for web1.web.internal")
+    stack.apply(file)
+    assert look_up("web1", "web1.web.internal") == set(), "the earlier lease has lost the name"
+    lease = leased("web1", tmp_path)
+    assert (lease["hostname"], lease["domain"], lease["router"]) == ("web1", "web.internal", "10.1.0.1")
+    for name in ("web1", "web1.web.internal"):
+        assert look_up("web1", name) == set()
+        assert look_up("web1", name, "AAAA") == {"fd00:1::99"}
+
+
+def test_a_full_dns_name_resolves_unless_it_is_taken_or_foreign(stack: Stack, tmp_path: Path) -> None:
+    expected = {
+        "n.web.internal": "10.1.0.20",
+        "M.k8s.web.internal": "10.1.0.21",
+        "web1.web.internal": "10.1.0.11",
+        "a.apps.web.internal": "10.1.0.50",
+        "example.org": PUBLIC["A"],
+    }
+    nodes = "nodes:\n"
+    for number, name in enumerate(expected, 20):
+        interfaces = {"eth0": {"network": "web", "ip": f"10.1.0.{number}/24"}}
+        nodes += f"  {name}: {{kind: namespace, tenant: red, bridge: br0, interfaces: {interfaces}}}\n"
+    file = write(tmp_path, {"*.apps": "10.1.0.50"})
+    file.write_text(file.read_text().replace("nodes:\n", nodes))
+    stack.apply(file)
+    leased("n.web.internal", tmp_path)
+    for client in ("web1", "db1"):
+        for name, address in expected.items():
+            assert look_up(client, name) == {address}
+        assert look_up(client, "20.0.1.10.in-addr.arpa", "PTR") == {"n.web.internal."}
+        assert look_up(client, "n-web-internal.web.internal") == {"10.1.0.20"}

@@ -53,6 +53,20 @@ def read_records(message: bytes) -> list[Record]:
     return records
 
 
+def alias_targets(message: bytes) -> list[str]:
+    """Return the names to which the CNAME records lead. Raises ValueError if the message is malformed."""
+    return [read_name(message, record.data) for record in read_records(message) if record.kind == CNAME]
+
+
+def with_zero_ttls(message: bytes) -> bytes:
+    """Return a message that no cache may keep (RFC 1035 section 3.2.1). Raises ValueError if malformed."""
+    changed = bytearray(message)
+    for record in read_records(message):
+        if record.kind != OPT:  # EDNS keeps its flags in that field.
+            changed[record.ttl_offset : record.ttl_offset + 4] = bytes(4)
+    return bytes(changed)
+
+
 def skip_name(message: bytes, offset: int) -> int:
     """Return the offset behind a name. Raises IndexError if the message ends before."""
     while 0 < message[offset] < _POINTER:

@@ -25,6 +25,7 @@ from vswitchctl.drivers.dnsmasq.dns_queries import (
     names_in_question,
     refusal_code,
 )
+from vswitchctl.drivers.dnsmasq.dns_records import alias_targets, with_zero_ttls
 from vswitchctl.drivers.dnsmasq.dns_resolvers import Resolvers, host_resolvers
 from vswitchctl.drivers.dnsmasq.dns_transport import (
     TCP_TIMEOUT,
@@ -162,6 +163,19 @@ class Relay(asyncio.DatagramProtocol):
             if uses_cache:
                 self._cache.add(request, reply)
         await self._learn(asked, reply, cost)
+        return self._protect_own_names(reply)
+
+    def _protect_own_names(self, reply: bytes) -> bytes:
+        """Keep a reply out of all caches if a public alias in it leads to one of the network's own names.
+
+        dnsmasq and its clients would store the public answer under that name, and prefer it to the record.
+        """
+        try:
+            targets = alias_targets(reply)
+        except ValueError:  # A reply that was cut short must arrive, so that the client changes to TCP.
+            return reply
+        if targets and self._instance.resolves_any(targets):
+            return with_zero_ttls(reply)
         return reply
 
     async def _resolve(self, query: bytes, configured: list[str], servers: _Servers) -> bytes | None:

@@ -17,7 +17,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ from vswitchctl.drivers.netns import enter, run_in_namespace, runs_in
 from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
 from vswitchctl.errors import UserError
-from vswitchctl.model.state.dns_rules import NameRules
+from vswitchctl.model.state.dns_rules import NameRules, covering_patterns
 from vswitchctl.runtime.time_scale import scaled
 
 DIRECTORY: Final = Path("/run/vswitchctl-dhcp")
@@ -207,6 +207,17 @@ class Instance:
         """Return the domains whose names this dnsmasq resolves itself."""
         lines = (self._read(SETTINGS) or "").splitlines()
         return [line.removeprefix("local=").strip("/") for line in lines if line.startswith("local=")]
+
+    def resolves_any(self, names: Iterable[str]) -> bool:
+        """Check whether one of the names belongs to a record or a domain, so that it is never forwarded."""
+        lines = set[str]()
+        for file in (SETTINGS, SERVERS):
+            lines.update((self._read(file) or "").splitlines())
+        for name in names:
+            for pattern in covering_patterns(name):
+                if f"server=/{pattern}/" in lines or f"local=/{pattern.removeprefix('*.')}/" in lines:
+                    return True
+        return False
 
     def read_relay_input(self) -> RelayInput | None:
         """Return the rules of the DNS relay, or None if it only forwards."""

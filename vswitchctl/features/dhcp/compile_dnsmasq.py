@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import Items
 from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
 from vswitchctl.features.dhcp.compile_records import hosts_lines, server_lines, wildcard_lines
+from vswitchctl.features.dhcp.option_encoding import HOST_NAME
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, search_list
-from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.node_index import NetworkEndpoint, NodeIndex
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner, ServiceSpec
@@ -26,7 +27,7 @@ from vswitchctl.topology.queries.dhcp import (
     service_addresses,
     with_unique_names,
 )
-from vswitchctl.topology.queries.dns_records import Record, name_scopes, records_in
+from vswitchctl.topology.queries.dns_records import Record, find_covering, name_scopes, records_in
 from vswitchctl.topology.queries.routing import AnyNetwork
 
 DEVICE = "eth0"
@@ -149,7 +150,11 @@ class _DnsmasqFiles:
         if len(routers) > 1:
             tags = {subnet: f"subnet{number}" for number, subnet in enumerate(routers, 1)}
         self.resolvers = dhcp.resolvers
-        own_reservations = reservations.get(name, ())
+        recorded_names = {record.name for record in records}
+        own_reservations = [
+            _without_dns_name(entry, dhcp) if f"{entry.name}.{domains[name]}" in recorded_names else entry
+            for entry in reservations.get(name, ())
+        ]
         option_lines_by_mac = client_lines(replies, own_reservations)
         self.reservations = _join_lines(
             items.get(
@@ -161,8 +166,7 @@ class _DnsmasqFiles:
             )
             for reservation in own_reservations
         )
-        recorded_names = {record.name for record in records}
-        lines = []
+        lines = list(_full_name_lines(reservations, domains, recorded_names))
         for network_name, domain in domains.items():
             is_own = network_name == name
             for entry in reservations.get(network_name, ()):
@@ -239,6 +243,14 @@ def _join_lines(lines: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in lines if line)
 
 
+def _without_dns_name(reservation: Reservation, network_settings: Dhcp) -> Reservation:
+    """Pass the host name as a mere option, because dnsmasq would publish the name of a lease in DNS."""
+    settings = reservation.options or ClientDhcp()
+    number = str(HOST_NAME)
+    options = {number: network_settings.options.get(number, reservation.name), **settings.options}
+    return reservation._replace(name="", options=settings.model_copy(update={"options": options}))
+
+
 def _reservation_line(reservation: Reservation, domain: str, has_options: bool) -> str:
     """Return an endpoint's line for dnsmasq's dhcp-hostsfile. A line holds only one IPv4 address.
 
@@ -264,6 +276,29 @@ def _hosts_lines(reservation: Reservation, domain: str, own: bool) -> str:
     """
     short = f" {reservation.name}" if own else ""
     return _join_lines(f"{address} {reservation.name}.{domain}{short}" for address in reservation.addresses)
+
+
+def _full_name_lines(
+    reservations: Mapping[str, Sequence[Reservation]], domains: Mapping[str, str], recorded_names: Set[str]
+) -> Iterator[str]:
+    """Yield the lines of hosts(5) for the nodes whose own names already end with their network's domain.
+
+    Such a name gives way to a record, and to the usual name of another node.
+    """
+    candidates = []
+    for network, domain in domains.items():
+        for entry in reservations.get(network, ()):
+            if entry.name and entry.dotted_name.endswith(f".{domain}"):
+                candidates.append(entry)
+    if not candidates:
+        return
+    taken = set(recorded_names)
+    for network, domain in domains.items():
+        taken.discard(f"*.{domain}")  # This wildcard hides no endpoint.
+        taken.update(f"{entry.name}.{domain}" for entry in reservations.get(network, ()))
+    for entry in candidates:
+        if not find_covering(entry.dotted_name, taken):
+            yield _join_lines(f"{address} {entry.dotted_name}" for address in entry.addresses)
 
 
 def _range_lines(

@@ -1,4 +1,4 @@
-"""Name the DHCP and DNS services that a change restarts, because a wildcard or its addresses change."""
+"""Name the DHCP and DNS services that a change of their records restarts."""
 
 from __future__ import annotations
 
@@ -9,7 +9,14 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
-from vswitchctl.topology.queries.dns_records import name_scopes, records_in, resolve_records
+from vswitchctl.topology.queries.dhcp import host_name
+from vswitchctl.topology.queries.dns_records import (
+    full_name,
+    name_scopes,
+    record_names,
+    records_in,
+    resolve_records,
+)
 from vswitchctl.topology.similar_names import list_some
 
 _Wildcard = tuple[str, frozenset[str]]
@@ -21,7 +28,10 @@ def wildcard_restarts(change: HostChange) -> Iterator[InterruptionView]:
     before = _wildcards_by_service(change.before.topology)
     after = _wildcards_by_service(change.after.topology)
     for network, old in before.items():
-        names = sorted({name for name, _ in old ^ after.get(network, old)})
+        if network not in after:
+            continue
+        wildcards = {name for name, _ in old ^ after[network]}
+        names = sorted(wildcards | _changed_overrides(change.before.topology, change.after.topology, network))
         if names:
             yield InterruptionView(
                 kind=InterruptionKind.PAUSED,
@@ -29,6 +39,15 @@ def wildcard_restarts(change: HostChange) -> Iterator[InterruptionView]:
                 message=f"restarts the DHCP and DNS service of network '{network}' for {list_some(names)}. "
                 "Leases stay valid, and clients repeat the lookups that arrive in that moment.",
             )
+
+
+def _changed_overrides(before: Topology, after: Topology, network: str) -> set[str]:
+    """Return the names of endpoints that gain or lose a record, which changes their DHCP reservations."""
+    changed = set(record_names(before)[network]).symmetric_difference(record_names(after)[network])
+    if not changed:
+        return changed
+    members = index_nodes(before).members[network]
+    return changed.intersection(full_name(before, network, host_name(node)) for node, _, _ in members)
 
 
 def _wildcards_by_service(topology: Topology) -> dict[str, set[_Wildcard]]:

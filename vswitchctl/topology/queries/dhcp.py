@@ -16,6 +16,7 @@ from vswitchctl.model.document.lease_time import DEFAULT_LEASE_TIME
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_numbers import eui64
+from vswitchctl.model.state.dns_rules import is_host_name
 from vswitchctl.model.topology import Interface, Network, Topology
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_addresses
@@ -44,7 +45,8 @@ class Reservation(NamedTuple):
     """A DHCP reservation, which gives an endpoint fixed addresses.
 
     `name` is the endpoint's host name, and is empty if another node already uses that name. `options`
-    contains the endpoint's own DHCP settings.
+    contains the endpoint's own DHCP settings. `dotted_name` is the node's name if that is a DNS name of
+    several labels.
     """
 
     end: str
@@ -52,6 +54,7 @@ class Reservation(NamedTuple):
     mac: str
     addresses: tuple[AnyAddress, ...]
     options: ClientDhcp | None = None
+    dotted_name: str = ""
 
 
 class ServiceAddress(NamedTuple):
@@ -86,7 +89,9 @@ def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
 def build_reservation(end: str, interface: Interface, mac: str) -> Reservation:
     """Return the DHCP reservation of an interface, without checking that its host name is unique."""
     addresses = tuple(ip_interface(text).ip for text in interface.ip)
-    return Reservation(end, host_name(split_end(end).node), mac, addresses, interface.dhcp)
+    node = split_end(end).node.lower()
+    dotted_name = node if "." in node and is_host_name(node) else ""
+    return Reservation(end, host_name(node), mac, addresses, interface.dhcp, dotted_name)
 
 
 def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]:
