@@ -101,6 +101,8 @@ def test_another_port_group_ends_the_connections_that_it_denies(
         until(is_echoed, "the connection works")
         file = host.directory / "nic.xml"
         file.write_text(joining(MACS[0], "closed").xml())
-        host.virsh("update-device", "blue", str(file), "--live")
+        host.virsh("detach-device", "blue", str(file), "--live")
+        until(lambda: not host.tap("blue", MACS[0]), "the NIC is detached")
+        host.virsh("attach-device", "blue", str(file), "--live")
         until(lambda: host.pings(ADDRESSES[0]), "the NIC has the ACL of its new port group")
         until(lambda: not is_echoed(), "the connection has ended")
