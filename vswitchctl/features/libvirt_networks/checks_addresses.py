@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_address, ip_interface
 
@@ -44,6 +45,7 @@ def _check_network(subject: Subject, name: str, network: Network) -> Iterator[Is
     users = _find_other_users(subject, name, network)
     for entry, addresses in network.addresses.items():
         path: Path = ("networks", name, "addresses", entry)
+        yield from _check_is_name(entry, path)
         yield from _check_joins(subject, name, entry, path)
         yield from _check_subnets(name, network, addresses, path)
         for address in dict.fromkeys(map(strip_prefix_length, addresses)):
@@ -67,6 +69,19 @@ def _find_other_users(subject: Subject, name: str, network: Network) -> dict[str
         if placed.interface.network == name:
             users |= dict.fromkeys(map(strip_prefix_length, placed.interface.declared_ip), placed.label)
     return users
+
+
+def _check_is_name(entry: str, path: Path) -> Iterator[Issue]:
+    """Warn about a MAC address alone, by which libvirt and dnsmasq reserve addresses."""
+    mac = entry.lower().replace("-", ":")
+    if re.fullmatch("([0-9a-f]{2}:){5}[0-9a-f]{2}", mac):
+        yield Issue(
+            path,
+            "this MAC address is read as the name of a VM, so its NIC does not get the address",
+            f'write the name of the VM in libvirt, or "NAME:{mac}" for one of its NICs',
+            "warning",
+            concerning("mac-as-vm-name", mac),
+        )
 
 
 def _check_joins(subject: Subject, network: str, entry: str, path: Path) -> Iterator[Issue]:

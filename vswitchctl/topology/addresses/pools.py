@@ -13,6 +13,8 @@ from ipaddress import IPv4Address, IPv6Address
 from itertools import chain
 
 from vswitchctl.errors import Conflict
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.document.dns_records import is_address
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.joined_nics import NO_ADDRESS_LEFT
 from vswitchctl.model.topology import Namespace, Topology, Tun
@@ -20,7 +22,7 @@ from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.ranges import AddressSequence, Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
-from vswitchctl.topology.queries.dhcp import interface_identifier, service_addresses
+from vswitchctl.topology.queries.dhcp import dhcp_settings, interface_identifier, service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 
@@ -59,7 +61,6 @@ class NamedAddresses:
             if network.dhcp is not None:
                 servers = (
                     network.dhcp.gateway,
-                    *network.dhcp.ntp,
                     *(route.via for route in network.dhcp.routes),
                 )
                 self._spans[name] += (Span.of(address) for address in servers if address is not None)
@@ -88,6 +89,20 @@ def _named_in_all_networks(topology: Topology) -> Iterator[Span]:
         peer = Span.of(cidr) if cidr is not None else None
         if peer is not None and peer.first == peer.last:
             yield peer
+    for _path, _network, settings in dhcp_settings(topology):
+        yield from map(Span.of, filter(is_address, _servers_of(settings)))
+
+
+def _servers_of(settings: ClientDhcp) -> Iterator[str]:
+    """Yield the addresses and names of the machines to which a `dhcp` key directs its clients."""
+    if settings.boot_server:
+        yield settings.boot_server
+    for value in settings.options.values():
+        yield from map(str.strip, value.split(","))
+    if isinstance(settings, Dhcp):
+        yield from settings.ntp
+        yield from settings.resolvers
+        yield from chain.from_iterable(settings.records.values())
 
 
 def _sort_by_version(addresses: Iterable[Span]) -> Mapping[int, Sequence[int]]:

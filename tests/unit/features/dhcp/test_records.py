@@ -10,6 +10,7 @@ from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import ServiceSpec
+from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text
 
@@ -117,3 +118,28 @@ def test_a_wildcard_for_an_assigned_address_needs_no_restart_when_its_vm_joins()
     absent = service('{"*.apps": web/fixed}').settings
     assert "address=/*.apps.web.internal/10.1.0.11\n" in absent
     assert service('{"*.apps": web/fixed}', fixed="10.1.0.11").settings == absent
+
+
+@pytest.mark.parametrize(
+    "key", ["records: {nas: ADDRESS}", "boot_server: ADDRESS", "resolvers: ADDRESS", "options: {6: ADDRESS}"]
+)
+def test_an_automatic_address_avoids_a_machine_that_the_service_names(key: str) -> None:
+    def chosen(settings: str) -> str:
+        text = SITE.replace("records: {sql.example.org: db1}", settings).replace("10.2.0.11/24", "auto")
+        topology = with_chosen_addresses(load_text(text.replace("RECORDS", "{}")).require())
+        return topology.endpoints()["db1:eth0"].ip[0].partition("/")[0]
+
+    usual = chosen("")
+    assert chosen(key.replace("ADDRESS", usual)) != usual
+
+
+@pytest.mark.parametrize("mac", ["52:54:00:aa:00:01", "52-54-00-AA-00-01"])
+def test_a_mac_address_in_place_of_the_name_of_a_vm_gets_a_warning(mac: str) -> None:
+    def remedies(entry: str) -> list[str]:
+        document = load_text(SITE.replace("RECORDS", "{}").replace("fixed:", f'"{entry}":'))
+        document.require()
+        return [finding.remedy for finding in document.findings if "MAC address" in finding.message]
+
+    (remedy,) = remedies(mac)
+    assert '"NAME:52:54:00:aa:00:01"' in remedy
+    assert remedies("web1:52:54:00:aa:00:01") == []
