@@ -331,6 +331,13 @@ def test_the_host_reports_a_smaller_ipv6_mtu_from_its_own_address(applied):
     assert f"From {HOST6} icmp_seq=1 Packet too big: mtu=1400" in output
 
 
+@pytest.mark.userspace_only
+def test_no_firewall_is_blamed_for_a_packet_that_the_exit_itself_drops(stack, applied):
+    with second_network():
+        assert datagrams_that_arrive("guest", "mail1", MAIL6) == set()
+        assert exit_faults(stack) == []
+
+
 @pytest.mark.soak_on_kernel
 def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
     assert exit_faults(stack) == []

@@ -71,6 +71,7 @@ class Rules:
             "unless_stale": ("", self._unless_stale()),
             "input": ("filter hook input priority filter - 10", self._input()),
             "forward": ("filter hook forward priority filter - 10", self._forward()),
+            "arrived": ("filter hook forward priority filter - 9", self._arrived()),
             "passed": (f"filter hook forward priority {AFTER_FIREWALLS}", self._passed()),
             "ports": ("", self._ports(is_named=False)),
             "named_ports": ("", self._ports(is_named=True)),
@@ -125,9 +126,6 @@ class Rules:
             yield f"{side} ct direction reply accept"
         private = [prefix for host_exit in self.exits for prefix in host_exit.private]
         yield from _by_family("daddr", private, f"{TO_ROUTER} ct status & dnat == 0 drop")
-        for host_exit in self.exits:
-            arrived_counter, _ = inbound_counters(host_exit.device)
-            yield _count_inbound(host_exit, arrived_counter)
         yield f"{FROM_ROUTER} {TO_ROUTER} accept"
         for device, ways in self.ways.items():
             for version, way in ways.default.items():
@@ -152,6 +150,12 @@ class Rules:
             yield from _rule("meta nfproto ipv4 iifname", map(_quoted, self.restricted), action)
             if self.restricts_ipv6:
                 yield f"meta nfproto ipv6 {action}"
+
+    def _arrived(self) -> Iterator[str]:
+        """Yield the chain behind `forward`, so that no firewall is blamed for what that chain drops."""
+        for host_exit in self.exits:
+            arrived_counter, _ = inbound_counters(host_exit.device)
+            yield _count_inbound(host_exit, arrived_counter)
 
     def _passed(self) -> Iterator[str]:
         for host_exit in self.exits:
