@@ -51,3 +51,20 @@ def test_a_change_that_is_not_modelled_is_named(old, new, named):
 )
 def test_a_change_that_allows_and_blocks_nothing_keeps_the_same_traffic(edit):
     assert printed(edit) == ["Impact on traffic: the same traffic is allowed as before."]
+
+
+def test_a_subnet_that_comes_or_goes_may_change_what_a_dns_rule_opens():
+    site = """
+name: site
+networks:
+  web: {subnets: 10.1.0.0/24, dhcp: true}
+acls: {out: [{direction: out, action: allow, to: {dns: git.example.org}}]}
+nodes:
+  br0: {kind: bridge}
+  a: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: 10.1.0.9/24, acls: out}}}
+"""
+    named = ("the rules for DNS names that resolve into 10.7.0.0/24",)
+    for text, expected in ((site, named), (site.replace(", acls: out", ""), ())):
+        larger = stored(text.replace("networks:\n", "networks:\n  other: {subnets: 10.7.0.0/24}\n"))
+        assert declared_plan(larger, stored(text)).not_compared == expected
+        assert declared_plan(stored(text), larger).not_compared == expected

@@ -11,7 +11,10 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.reachability.known_keys import KNOWN_INNER_KEYS, KNOWN_KEYS, UNKNOWN_NEIGHBOURS
+from vswitchctl.topology.queries.dns_names import closed_subnets, names_by_acl
 from vswitchctl.topology.queries.emulated_links import links_with_total_loss
+from vswitchctl.topology.queries.used_acls import find_used_acls
+from vswitchctl.topology.similar_names import list_some
 
 
 def list_uncompared(changes: Iterable[DeclaredChange], old: Topology, new: Topology) -> Iterator[str]:
@@ -35,6 +38,17 @@ def list_uncompared(changes: Iterable[DeclaredChange], old: Topology, new: Topol
             yield from _unknown_keys(change.kind, change.name, keys)
         elif change.action == "add" and Section.NODES.has(change.entity):
             yield from _unknown_keys_of_interfaces(change.name, new)
+    yield from _moved_limits_of_names(old, new)
+
+
+def _moved_limits_of_names(old: Topology, new: Topology) -> Iterator[str]:
+    """Name the subnets that enter or leave the topology, because a DNS rule opens only outside addresses."""
+    for topology in (old, new):
+        if not names_by_acl(topology) or names_by_acl(topology).keys().isdisjoint(find_used_acls(topology)):
+            return
+    changed = set(closed_subnets(old)).symmetric_difference(closed_subnets(new))
+    if changed:
+        yield f"the rules for DNS names that resolve into {list_some(sorted(changed))}"
 
 
 def _find_total_losses(topology: Topology) -> set[str]:
