@@ -37,7 +37,6 @@ def validate(
     json: JsonOption = False,
 ) -> None:
     """Check a topology file. The command needs no daemon, and exits with 1 if the file has errors."""
-    from vswitchctl.model.document.topology import list_assertions
     from vswitchctl.topology.notes import policy_notes
 
     document = load_file(file)
@@ -63,12 +62,22 @@ def validate(
             for cost in costs:
                 flows = counted(cost.flows, "flow")
                 print_text(f"acl {cost.name}: {counted(len(cost.rules), 'rule')}, {flows}")
-            for placed in list_assertions(document.topology.expect):
-                print_text(f"assertion holds: {placed.text}")
+            _print_assertions(document.topology)
         if weak_points is not None:
             print_lines(describe_failures(weak_points))
     if not valid:
         raise typer.Exit(1)
+
+
+def _print_assertions(topology: Topology) -> None:
+    if topology.expect is None:
+        return
+    from vswitchctl.reachability.check import decide_assertions
+    from vswitchctl.topology.addresses.automatic import with_chosen_addresses
+
+    for placed, outcome in decide_assertions(with_chosen_addresses(topology)).items():
+        assumption = f", assuming that {outcome.assumption}" if outcome.assumption else ""
+        print_text(f"assertion holds: {placed.text}{assumption}")
 
 
 def _summary(topology: Topology) -> str:

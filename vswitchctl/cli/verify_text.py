@@ -88,7 +88,8 @@ def print_view(view: VerifyView) -> None:
 
 def assertion_line(assertion: AssertionView) -> str:
     line = f" ({assertion.line})" if assertion.line else ""
-    return f"assertion {assertion.status}: {assertion.text}{line}"
+    assumption = f", assuming that {assertion.assumption}" if assertion.assumption else ""
+    return f"assertion {assertion.status}: {assertion.text}{line}{assumption}"
 
 
 def _print_tenant(view: VerifyView, tenant: str) -> None:

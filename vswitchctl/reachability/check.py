@@ -94,6 +94,7 @@ def stored_assertion_views(stored: Stored) -> tuple[AssertionView, ...]:
             status=outcome.status,
             reason=outcome.explain(sources),
             remedy=outcome.remedy,
+            assumption=outcome.assumption,
             rule_line=outcome.causes[0].line(sources) if outcome.causes else None,
         )
         for placed, outcome in decide_stored_assertions(stored.declared).items()

@@ -38,6 +38,7 @@ from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
+from vswitchctl.topology.queries.forwarding_endpoints import find_forwarder
 
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"
@@ -63,6 +64,15 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     for station in chain(sending_stations, receiving_stations):
         if station.bypasses:
             return bypassed(station)
+    return _holding(site, senders, receivers)
+
+
+def _holding(site: Site, senders: Sequence[Party], receivers: Sequence[Party]) -> Outcome:
+    """Return the outcome if no switch passes the traffic, and name an endpoint that might."""
+    sources = (party.port.network for party in senders)
+    forwarder = find_forwarder(site.topology, sources, (party.port.network for party in receivers))
+    if forwarder:
+        return Outcome("holds", assumption=f"{forwarder} and other endpoints do not forward it")
     return HOLDS
 
 

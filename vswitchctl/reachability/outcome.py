@@ -71,6 +71,7 @@ class Outcome(NamedTuple):
     causes: tuple[Cause, ...] = ()
     remedy: str = ""
     example: Example | None = None
+    assumption: str = ""
 
     def explain(self, sources: Mapping[str, str]) -> str:
         clauses = []

@@ -29,6 +29,8 @@ from vswitchctl.reachability.stations import Station, declared_addresses
 from vswitchctl.reachability.ways import Way
 from vswitchctl.reachability.work import Work
 from vswitchctl.topology.queries.assigned_addresses import list_vacant
+from vswitchctl.topology.queries.dhcp import addresses_of_service
+from vswitchctl.topology.queries.forwarding_endpoints import find_forwarder
 
 Verdict = Literal["allowed", "undecided", "one-way", "blocked"]
 
@@ -86,6 +88,7 @@ class _Side(NamedTuple):
 
 
 _NO_WAY: Final = Answer("blocked", Cause("no link, route or NAT carries both the packet and its reply"))
+_TO_SERVICE: Final = Answer("undecided", Cause("the replies of the DHCP and DNS service are not modelled"))
 
 
 def ask(topology: Topology, question: Question, work: Work) -> Answer:
@@ -99,6 +102,9 @@ def ask(topology: Topology, question: Question, work: Work) -> Answer:
     if absent:
         return Answer("undecided", Cause(f"the address is assigned to VM {absent}, which lacks it now"))
     senders = list(_list_sides(site, question.sender, question.is_direct))
+    for network in dict.fromkeys(sender.station.port.network for sender in senders):
+        if question.receiver.address & single_addresses(addresses_of_service(topology, network)):
+            return _TO_SERVICE
     # NAT can lead the packets for an address to any station.
     is_to_address = question.receiver.kind == "address"
     receiving_end = question.receiver._replace(address=EVERY_ADDRESS) if is_to_address else question.receiver
@@ -114,7 +120,29 @@ def ask(topology: Topology, question: Question, work: Work) -> Answer:
         return Answer("undecided", Cause("only some receivers of that address admit it"), combined.parts)
     if not answers and _may_be_for_exit_host(topology, question):
         return Answer("undecided", Cause("an exit host forwards that port, and the address may be its own"))
+    if combined.cause is _NO_WAY.cause:
+        combined = _judge_without_way(site, question)._replace(parts=combined.parts)
     return combined
+
+
+def _judge_without_way(site: Site, question: Question) -> Answer:
+    sources = _list_networks(site, question.sender)
+    forwarder = find_forwarder(site.topology, sources, _list_networks(site, question.receiver))
+    if forwarder:
+        return Answer("undecided", Cause(f"{forwarder} may forward it", Section.NODES.id(forwarder)))
+    return _NO_WAY
+
+
+def _list_networks(site: Site, end: End) -> Iterable[str]:
+    """Return the networks of an end. A system that the file does not declare may be behind any of them."""
+    if end.network:
+        return [end.network]
+    networks = set()
+    for station in site.stations:
+        has_address = end.kind == "address" and not station.is_stand_in and station.addresses & end.address
+        if has_address or station.name in end.interfaces:
+            networks.add(station.port.network)
+    return networks or site.topology.networks
 
 
 def _find_absent_vm(topology: Topology, question: Question) -> str:

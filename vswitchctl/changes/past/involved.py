@@ -6,6 +6,7 @@ the same objects as their neighbour, and then need no model at all.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -17,6 +18,12 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.topology import EndpointNode, Group, Namespace, Router, Topology, Vm
 from vswitchctl.reachability.addresses import parse_address, single_addresses, subnets
 from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.topology.joined_nics import find_port_group
+from vswitchctl.topology.queries.forwarding_endpoints import (
+    endpoint_next_hops,
+    forwarders,
+    may_send_for_others,
+)
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
 from vswitchctl.topology.queries.nat import forward_address, split_port
 from vswitchctl.topology.queries.used_acls import find_used_acls
@@ -81,8 +88,8 @@ class Reducer:
             yield name, self._described[id(node)][1]
 
     def _find_kept_names(self, topology: Topology, endpoints: Sequence[_Endpoint]) -> set[str]:
-        """Return all names of the ends, of the next hops, and of the others that have their addresses."""
-        names = set(self._list_nat_targets(topology))
+        """Return all names of the ends, next hops and forwarders, and of the others with their addresses."""
+        names = {*self._list_nat_targets(topology), *self._list_forwarders(topology)}
         for named in (self._traffic.sender, self._traffic.receiver):
             names.add(_short_name(named.name))
             names.update(mac for _, mac in named.nics)
@@ -95,6 +102,23 @@ class Reducer:
         for endpoint in _select(endpoints, names, addresses):
             names |= endpoint.names
         return names
+
+    def _list_forwarders(self, topology: Topology) -> Iterator[str]:
+        """Yield the endpoints that may forward packets, and the namespaces whose routes show that."""
+        for name, forwarder in forwarders(topology).items():
+            yield name
+            yield from forwarder.users
+        hops = endpoint_next_hops(topology)
+        nic_counts = Counter(nic.domain for nic in self._nics)
+        for nic in self._nics:
+            if nic.network not in topology.networks:
+                continue
+            _, group = find_port_group(topology.networks[nic.network], nic.portgroup)
+            if group and (group.trunk or (nic_counts[nic.domain] > 1 and may_send_for_others(group))):
+                yield nic.domain
+            for address in map(strip_prefix_length, nic.ip.split()):
+                if (nic.network, address) in hops:
+                    yield from filter(None, (nic.domain, hops[nic.network, address]))
 
     def _list_nat_targets(self, topology: Topology) -> Iterator[str]:
         """Yield the names to which NAT leads the addresses of the question."""

@@ -18,6 +18,7 @@ from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDoma
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Vm, links_of, may_move
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 
@@ -55,7 +56,7 @@ class Target:
         if loop.domains is None:
             return ()
         observed = loop.domains.read()
-        last_pass = loop.snapshot().last_pass
+        last_pass = wait_for_first_pass(loop)
         vms = [vm for vm in observed.domains if self.nic.domain in (vm.name, vm.uuid)]
         live_nics = _find_live_nics(observed, vms, self.nic.mac)
         if live_nics and live_nics[0].type not in TAP_INTERFACE_TYPES:

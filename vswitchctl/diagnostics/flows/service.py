@@ -22,6 +22,7 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.flow import CountedFlow, FlowKey, FlowValue, PartedTable, priority, table_id
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.runtime.memo import same
@@ -78,6 +79,7 @@ class FlowService:
         With `among`, the filter `packet` behaves as if the bridges had only these flows. Errors such as
         NotFound are raised by this call, not during the iteration.
         """
+        wait_for_first_pass(self._loop)
         names = self.names()
         selection = Selection(query, names)
         last = self._loop.snapshot().last_pass

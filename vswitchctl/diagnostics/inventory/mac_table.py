@@ -29,6 +29,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.queries.number_holders import networks_by_tag
@@ -267,6 +268,7 @@ class MacTableService:
 
         Raise NotFound or UserError for an invalid query, and Unreachable if a switch does not reply.
         """
+        wait_for_first_pass(self._loop)
         names = self._flows.names()
         return mac_views(names, query, self.learned_flows, lambda: self._read_leases(names))
 

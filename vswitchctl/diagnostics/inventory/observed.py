@@ -19,6 +19,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 
@@ -123,7 +124,7 @@ class ObservedService(DeclaredService):
 
     def bridges(self) -> tuple[BridgeView, ...]:
         """Return the Open vSwitch bridges and Linux bridges that the topologies have on this host."""
-        last_pass = self._loop.snapshot().last_pass
+        last_pass = wait_for_first_pass(self._loop)
         states = Statuses(last_pass)
         port_counts = Counter(
             end.master
@@ -150,7 +151,7 @@ class ObservedService(DeclaredService):
 
     def ports(self) -> tuple[PortView, ...]:
         """Return the ports of the managed Open vSwitch bridges on this host."""
-        last_pass = self._loop.snapshot().last_pass
+        last_pass = wait_for_first_pass(self._loop)
         states = Statuses(last_pass)
         bonds = {} if last_pass.ovs is None else last_pass.ovs.bonds
         with self._loop.paused():

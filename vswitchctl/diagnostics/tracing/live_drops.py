@@ -44,6 +44,7 @@ from vswitchctl.pipeline.datapath_text import (
 from vswitchctl.pipeline.registers import OUT_PORT, ZONE
 from vswitchctl.pipeline.tables import FLOOD, GATEWAY, NAT_FRAGMENTS, PORT_SECURITY, SOURCE_ADDRESS
 from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_trace, vlan_of
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 
 POLL_INTERVAL = 1.0
@@ -95,6 +96,7 @@ class LiveService:
         query, and Unreachable if the switch does not reply. The iterator raises UserError if the flow cache
         grows too large.
         """
+        wait_for_first_pass(self._loop)
         names = self._flows.names()
         selection = LiveFilter(names, query)
         previous_dump = PreviousDump(self._ports())

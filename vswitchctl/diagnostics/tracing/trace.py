@@ -41,6 +41,7 @@ from vswitchctl.diagnostics.tracing.first_hop import (
     group_mac,
     next_mac,
 )
+from vswitchctl.diagnostics.tracing.forwarders import find_forwarding_end, judge_at_forwarder
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
 from vswitchctl.diagnostics.tracing.nat_targets import describe_other_targets, find_traced_target
@@ -71,6 +72,7 @@ from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.trace import EqualPath, Stage, TraceRequest, TraceView, Way
 from vswitchctl.pipeline.tables import ACL_TO, FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import link_local_address
@@ -115,7 +117,7 @@ class TraceService:
 
         Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
         """
-        owners = self._loop.snapshot().last_pass.desired.cookies
+        owners = wait_for_first_pass(self._loop).desired.cookies
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(
             self._flows.names(), owners, self._appctl, self._peers, self._read_all_topologies, faults
@@ -498,12 +500,15 @@ def _describe_walk(
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
-    if _has_changed_network(walk, source):
+    forwarder = find_forwarding_end(source, packet, walk)
+    if forwarder or _has_changed_network(walk, source):
         goal = goal._replace(apart="")  # The two networks are not isolated after all.
     losses = Losses(
         hosts, source, walk, size=packet.size, ip_version=packet.ip_version, dhcp_client=packet.dhcp_client
     )
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
+    if forwarder and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
+        decision = judge_at_forwarder(forwarder, source, to, walk, losses) or decision
     may_need_stopped_host = decision.verdict in ("dropped", "elsewhere") or bool(walk.undecided)
     if stopped_hosts and may_need_stopped_host and decision.loss is None:
         raise stopped_hosts[0]

@@ -86,6 +86,7 @@ from vswitchctl.model.views.verify import (
 from vswitchctl.reachability.check import stored_assertion_views
 from vswitchctl.reachability.routers import router_models
 from vswitchctl.reachability.ways import Way
+from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
@@ -167,7 +168,7 @@ class VerifyService:
         No work is done between two reports unless the caller asks for the next one. Raise NotFound for an
         unknown name, and Unreachable if the local switch or the database does not reply.
         """
-        last_pass = self._loop.snapshot().last_pass
+        last_pass = wait_for_first_pass(self._loop)
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(
             self._flows.names(),
@@ -199,6 +200,12 @@ class VerifyService:
         bridges.sort(key=lambda bridge: (bridge.host, bridge.name))
         unknowns = [unknown for bridge in bridges for unknown in find_unknowns(bridge)]
         unknowns += proof.unknowns.values()
+        coverage = proof.view(sample)
+        if coverage.unproven and not (coverage.traces or coverage.beyond or unknowns):
+            remedy = "Start or connect the selected endpoints, and verify again."
+            unknowns.append(
+                UnknownView(kind="incomplete-trace", reason="no packet could be traced", remedy=remedy)
+            )
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
@@ -211,7 +218,7 @@ class VerifyService:
                 *proof.differences,
             ),
             isolation=proof.isolation.views(exposed, unknowns[0].reason if unknowns else ""),
-            proof=proof.view(sample),
+            proof=coverage,
             outside=tuple(outside_view(stored, way) for way in proof.outside),
             protections=site.summary,
             assumptions=(

@@ -295,6 +295,7 @@ class AssertionView(View):
     line: str | None = Field(None, description="The 'file:line' of the assertion.")
     status: Literal["holds", "broken", "undecided"]
     reason: str = Field("", description="If the assertion does not hold, an example packet and its cause.")
+    assumption: str = Field("", description="A condition of the result that the file cannot prove.")
     remedy: str = ""
     rule_line: str | None = Field(
         None, description="The 'file:line' of the rule or object that decides about the example packet."

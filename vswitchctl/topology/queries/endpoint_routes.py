@@ -18,10 +18,11 @@ from ipaddress import (
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.ip_numbers import parse_prefix
 from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
 from vswitchctl.topology.queries.dhcp import has_default_route
+from vswitchctl.topology.queries.forwarding_endpoints import forwarders
 from vswitchctl.topology.queries.routing import (
     default_gateways,
     find_off_prefix_gateways,
@@ -162,8 +163,29 @@ def _likely_routes(
     if isinstance(node, Vm) or not has_address:
         gateways = [gateway for gateway in routed_subnets(network).values() if gateway.version == version]
         yield from (EndpointRoute(name, _DEFAULT[version], str(gateway)) for gateway in gateways)
+        yield from _leased_routes(topology, node, name)
     else:
         yield from (route for route in _advertised_routes(topology, node) if route.interface == name)
+
+
+def _leased_routes(topology: Topology, node: EndpointNode, name: str) -> Iterator[EndpointRoute]:
+    """Yield the routes from DHCP whose next hop is another endpoint."""
+    interface = node.interfaces[name]
+    network = topology.networks[interface.network]
+    if network.dhcp is None:
+        return
+    routes = [EndpointRoute(name, route.to, route.via) for route in network.dhcp.routes]
+    if network.dhcp.gateway and has_default_route(network, interface.dhcp):
+        routes.append(EndpointRoute(name, _DEFAULT[4], network.dhcp.gateway))
+    if not routes:
+        return
+    addresses = set[str]()
+    for forwarder in map(topology.nodes.get, forwarders(topology)):
+        if isinstance(forwarder, EndpointNode) and forwarder is not node:
+            for other in forwarder.interfaces.values():
+                if other.network == interface.network:
+                    addresses.update(map(strip_prefix_length, other.ip))
+    yield from (route for route in routes if route.via in addresses)
 
 
 def _advertised_routes(topology: Topology, node: Namespace) -> Iterator[EndpointRoute]:

@@ -36,8 +36,9 @@ const describeUnknown = ({ reason, remedy }: Schemas["UnknownView"]) => ({
   remedy,
 });
 
-function describeAssertion({ text, line, status, reason }: Schemas["AssertionView"]): string {
+function describeAssertion({ text, line, status, reason, assumption }: Schemas["AssertionView"]): string {
   const title = `The assertion "${text}"${line ? ` (${line})` : ""}`;
+  if (assumption) return `${title} holds, assuming that ${assumption}.`;
   if (status === "holds") return `${title} holds.`;
   return `${title} ${status === "broken" ? "is broken" : "cannot be decided"}: ${reason}`;
 }
