@@ -95,7 +95,8 @@ def test_traffic_that_an_endpoint_forwards_is_undecided(stack: Stack, tmp_path: 
 
 
 def test_a_diagnosis_waits_for_a_restarted_daemon(stack: Stack, tmp_path: Path) -> None:
-    bridges = "".join(f"  s{number}: {{kind: bridge}}\n" for number in range(20))
+    """With this many bridges, the API replies before the first reconcile pass has ended."""
+    bridges = "".join(f"  s{number}: {{kind: bridge}}\n" for number in range(100))
     apply(stack, tmp_path, SITE.replace("nodes:\n", f"nodes:\n{bridges}"))
     stack.kill_daemon()
     with stack.http() as client, ThreadPoolExecutor(1) as thread:

@@ -27,7 +27,7 @@ from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, Connection, protocol_number
 from vswitchctl.model.state.dns_rules import name_number, number_in_label
 from vswitchctl.model.state.intent import Stored, nodes_at
-from vswitchctl.model.state.joined_nics import JoinedNic, effective
+from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.reachability.addresses import parse_address, subnets, version_of
@@ -205,9 +205,8 @@ class RevokedConnections(PassWorker):
         before = None if previous is None else previous.topology
         is_edited = previous is None or previous.generation != stored.generation
         has_other_vms = previous is not None and previous.joined_nics != stored.joined_nics
-        has_other_peers = has_other_vms and _has_joining_peers(stored.topology)
-        has_other_groups = previous is not None and has_other_vms and _has_regrouped_nic(previous, stored)
-        if is_edited or has_other_peers or has_other_groups:
+        acls_may_differ = is_edited or (has_other_vms and _has_joining_peers(stored.topology))
+        if acls_may_differ:
             zones = zones_by_acls(view, self._loop.host)
             self._end(stored, find_tightened_zones(before, stored.topology, zones))
         if is_edited or has_other_vms:
@@ -272,15 +271,6 @@ def _has_joining_peers(topology: Topology) -> bool:
     """Check whether an ACL rule refers to VMs that join a network through libvirt."""
     peers = {rule.peer for rules in topology.acls.values() for rule in rules}
     return any(peer.portgroup or any(map(parse_reference, peer_members(topology, peer))) for peer in peers)
-
-
-def _has_regrouped_nic(before: Stored, now: Stored) -> bool:
-    """Check whether libvirt has moved a NIC to another port group, which may have other ACLs."""
-    groups = {(nic.domain, nic.mac): (nic.network, nic.portgroup) for nic in effective(before.joined_nics)}
-    for nic in effective(now.joined_nics):
-        if groups.get((nic.domain, nic.mac)) not in (None, (nic.network, nic.portgroup)):
-            return True
-    return False
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[JoinedNic, ...]]]:
