@@ -79,6 +79,29 @@ def serving(
         yield http, process
 
 
+def test_a_printed_dpid_selects_its_own_bridge(stack: Stack, tmp_path: Path) -> None:
+    port = free_port()
+    address = f"unix:{tmp_path}/.vswitchctl/app.sock"
+    dpids = {"s1": 10, "s2": 16, "s3": 10**15}  # The last one has 16 digits in decimal too.
+    bridge = {"kind": "bridge", "network": "lan", "controller": address}
+    nodes = {name: {**bridge, "dpid": hex(dpid)} for name, dpid in dpids.items()}
+    file = tmp_path / "ids.yaml"
+    file.write_text(yaml.safe_dump({"name": "ids", "networks": {"lan": {}}, "nodes": nodes}))
+    with (
+        controller(tmp_path, {}, "ryu.app.ofctl_rest", "ryu.app.rest_topology", "--wsapi-port", port),
+        httpx.Client(base_url=f"http://localhost:{port}", trust_env=False, timeout=60) as http,
+    ):
+        until_listening(tmp_path)
+        stack.apply(file)
+        until(lambda: len(http.get("/v1.0/topology/switches").json()) == 3, "the bridges have connected")
+        for switch in http.get("/v1.0/topology/switches").json():
+            flow = {"dpid": switch["dpid"], "cookie": int(switch["dpid"], 16)}
+            http.post("/stats/flowentry/add", json=flow).raise_for_status()
+        for name, dpid in dpids.items():
+            assert list(http.get(f"/stats/flow/{dpid}").json()) == [str(dpid)]
+            assert f"cookie={dpid:#x}," in stack.ofctl("dump-flows", name)
+
+
 def test_scripts_change_flows_groups_meters_and_ports(stack: Stack, tmp_path: Path) -> None:
     with serving(stack, tmp_path, DERIVED, "ryu.app.rest_topology", "--observe-links") as (http, process):
 

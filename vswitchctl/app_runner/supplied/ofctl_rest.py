@@ -23,6 +23,7 @@ from os_ken.lib.ofctl_utils import str_to_int
 from os_ken.ofproto import ofproto_v1_0, ofproto_v1_2, ofproto_v1_3, ofproto_v1_4, ofproto_v1_5
 
 from vswitchctl.app_runner.supplied.wsgi import ControllerBase, Response, WSGIApplication, route
+from vswitchctl.model.document.datapath_ids import PRINTED_DPID
 
 _LIBRARIES = {
     ofproto_v1_0.OFP_VERSION: ofctl_v1_0,
@@ -221,16 +222,27 @@ class StatsController(ControllerBase):
         _find_function(bridge, "send_experimenter")(bridge, _parse_body(request))
 
     def _find_bridge(self, dpid: object) -> Any:
-        try:
-            number = int(str(dpid)) if str(dpid).isdecimal() else str_to_int(dpid)
-        except ValueError:
-            reason = f"the dpid must be a number from /stats/switches, but is {dpid!r}"
-            raise _Refusal(HTTPStatus.BAD_REQUEST, reason) from None
-        bridge = self.data["dpset"].get(number)
-        if bridge is None:
-            reason = f"no bridge with the dpid {number} is connected; /stats/switches lists those that are"
+        numbers = _read_dpid(dpid)
+        bridges = [bridge for number, bridge in self.data["dpset"].get_all() if number in numbers]
+        if len(bridges) > 1:
+            reason = f"the dpid {dpid} fits two bridges; write {' or '.join(map(hex, numbers))}"
+            raise _Refusal(HTTPStatus.BAD_REQUEST, reason)
+        if not bridges:
+            reason = f"no bridge with the dpid {dpid} is connected; /stats/switches lists those that are"
             raise _Refusal(HTTPStatus.NOT_FOUND, reason)
-        return bridge
+        return bridges[0]
+
+
+def _read_dpid(dpid: object) -> list[int]:
+    """Return what an ID can mean. `rest_topology` prints 16 hexadecimal digits, and /stats decimal ones."""
+    if isinstance(dpid, str) and PRINTED_DPID.fullmatch(dpid):
+        may_be_decimal = dpid.isdecimal() and not dpid.startswith("0")
+        return [int(dpid, 16), int(dpid)] if may_be_decimal else [int(dpid, 16)]
+    try:
+        return [int(str(dpid)) if str(dpid).isdecimal() else str_to_int(dpid)]
+    except ValueError:
+        reason = f"the dpid must be a number from /stats/switches, but is {dpid!r}"
+        raise _Refusal(HTTPStatus.BAD_REQUEST, reason) from None
 
 
 def _name_version(bridge: Any) -> str:
