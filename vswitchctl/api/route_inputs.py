@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final, get_args, get_origin
 
 from fastapi.dependencies.models import Dependant
-from fastapi.routing import RouteContext
+from fastapi.routing import APIRoute, RouteContext
 from pydantic import BaseModel
 
 from vswitchctl.api.dependencies import PREFIX
@@ -73,9 +73,9 @@ class RouteInputs:
 def read_inputs(route: RouteContext) -> RouteInputs:
     """Return what a route declares. Every route also takes `host`, which `host_proxy.py` handles."""
     types: dict[str, Any] = {"host": str}
-    dependant = getattr(route, "dependant", None)  # The route of the OpenAPI document has none.
-    if dependant is not None:
-        types.update(_query_parameters(dependant))
+    if not isinstance(route.original_route, APIRoute):  # This is the route of the OpenAPI document.
+        return RouteInputs(frozenset(types), frozenset(), None)
+    types.update(_query_parameters(route.dependant))
     repeatable = frozenset(name for name, annotation in types.items() if _is_list(annotation))
     return RouteInputs(frozenset(types), repeatable, _body_type(route))
 
@@ -91,9 +91,9 @@ def _is_list(annotation: Any) -> bool:
 
 
 def _body_type(route: RouteContext) -> Any:
-    if getattr(route, "openapi_extra", None) == TOPOLOGY_REQUEST_BODY:
+    if route.openapi_extra == TOPOLOGY_REQUEST_BODY:
         return TopologyDocument
-    field = getattr(route, "body_field", None)
+    field = route.body_field
     return None if field is None else field.field_info.annotation
 
 
