@@ -107,7 +107,21 @@ def ping(
     else:
         print_pair(view.results[0])
     if any(result.status != "ok" for result in view.results):
+        if any(result.status == "unreachable" for result in view.results):
+            _name_missing_controllers(ctx, view.topology)
         raise typer.Exit(1)
+
+
+def _name_missing_controllers(ctx: typer.Context, topology: str) -> None:
+    from vswitchctl.model.document.controllers import NO_CONTROLLER
+
+    with context.client(ctx) as client:
+        parts = client.health_if_known(("switch",))
+    causes = set()
+    for part in parts:
+        if part.topology == topology and part.condition == NO_CONTROLLER and part.cause not in causes:
+            causes.add(part.cause)
+            note_line(f"{part.reason}. {part.remedy}")
 
 
 def _check_arguments(source: str | None, to: str | None, all_pairs: bool, version: int | None) -> None:

@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.drivers.ovsdb.select import as_list, select
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.controllers.relay import error_file
-from vswitchctl.model.document.controllers import UNIX
+from vswitchctl.model.document.controllers import NO_CONTROLLER, UNIX
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.topology import Bridge
@@ -113,6 +113,7 @@ def observe_controllers(sources: HealthSources, snapshot: HealthSnapshot) -> Ite
                 remedy=_remedy(node, snapshot.host, error),
                 source=stored.source(owner.entity),
                 cause=f"controller:{snapshot.host}:{node.controller}",
+                condition=NO_CONTROLLER,
             )
 
 

@@ -18,6 +18,9 @@ LINK_PATTERN: Final = "vswitchctl-*.controller"
 
 LOCAL_PORT_WARNING: Final = "any local user could take this TCP port, and thereby control the bridge"
 
+NO_CONTROLLER: Final = "no-controller"
+"""The condition of the fault of a bridge that is not connected to its controller."""
+
 _SOCKET_PATH: Final = re.compile(r"(/[\w.@+-]+)+", re.ASCII)
 
 
