@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from tests.support.commands import run
+from tests.support.paths import ROOT
 from tests.support.scenarios.ryu_apps import HUB, controller, free_port, until_listening
 from tests.support.waiting import until
 
@@ -149,7 +150,7 @@ def test_an_app_gets_the_options_of_ryu_manager(tmp_path: Path) -> None:
     (tmp_path / "project").mkdir()
     (tmp_path / "project/options.py").write_text(OPTIONS)
     (tmp_path / "flags.py").write_text(FLAGS)
-    (tmp_path / "app.conf").write_text("[probe]\nperiod = 7\n")
+    (tmp_path / "app.conf").write_text("\ufeff[probe]\r\nperiod = 7\n")
     port = free_port()
     words = f"""--weight delay --k-paths=3 project.options --fast --user-flags flags.py --config-file app.conf
         --verbose --log-file log --ofp-tcp-listen-port {port} --enable-debugger"""
@@ -158,6 +159,37 @@ def test_an_app_gets_the_options_of_ryu_manager(tmp_path: Path) -> None:
         socket.create_connection(("127.0.0.1", int(port))).close()
     assert "\nwarning: any local user could take this TCP port" in output
     assert "settings: 7 delay True 3" in (tmp_path / "log").read_text()
+
+
+LATE_OPTION = "from ryu import cfg; cfg.CONF.register_opt(cfg.IntOpt('period'), 'probe')\n" + HUB
+
+
+@pytest.mark.parametrize(
+    ("source", "setting"),
+    [(OPTIONS, "[probe]\nperiod"), (LATE_OPTION, "[probe]\nperiod"), (HUB, "[DEFAULT]\nwsapi_port")],
+    ids=["read-at-once", "read-later", "also-an-option"],
+)
+def test_a_bad_value_in_the_configuration_gets_one_line(tmp_path: Path, source: str, setting: str) -> None:
+    (tmp_path / "app.conf").write_text(f"{setting} = 7 # why\n")
+    with controller(tmp_path, {"app.py": source}, "--config-file", "app.conf") as process:
+        assert process.wait() == 1
+    lines = (tmp_path / "output").read_text().splitlines()
+    (line,) = [line for line in lines if not line.startswith(("loading app", "instantiating app"))]
+    assert line.startswith("error: ")
+    assert setting.split()[1] in line
+    assert "7 # why" in line
+    assert "LocationInfo" not in line
+
+
+@pytest.mark.default
+def test_threads_behave_as_under_ryu(tmp_path: Path) -> None:
+    source = (ROOT / "tests/support/scenarios/green_threads_app.py").read_text()
+    with controller(tmp_path, {"app.py": source}) as process:
+        output = until_listening(tmp_path)
+        process.terminate()
+        assert process.wait() == 0
+    assert output.count("passed check_") == source.count("def check_")
+    assert (tmp_path / "output").read_text() == output
 
 
 def test_samples_come_from_the_checkout_and_run_once_under_any_name(tmp_path: Path) -> None:
@@ -219,6 +251,7 @@ REFUSALS = {
     "python-2": ("import urllib2", "", "exists only in Python 2"),
     "sample": ("from ryu.app import rest_router", "", "ryu.app.rest_router; if it is a sample app"),
     "part": ("import ryu.cmd.manager", "", "ryu.cmd is a part of Ryu that os-ken does not have"),
+    "eventlet": ("import eventlet.db_pool", "", "app.py, line 1: this part of eventlet is missing"),
     "empty": ("", "", "defines no subclass of RyuApp"),
     "module": (HUB, "absent.module", "absent.module is neither a file nor a module"),
     "option": (HUB, "--wieght delay", "cannot use '--wieght delay'"),

@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import ast
+import subprocess
+import sys
+import tomllib
 from collections.abc import Iterator
+from pkgutil import resolve_name
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from tests.support.paths import ROOT
 
@@ -20,6 +26,14 @@ ALLOWED_PATCHES = {
     "vswitchctl/drivers/ovsidl/poll.py": {"ovs.poller.SelectPoll"},  # select(2) fails above descriptor 1023.
     "vswitchctl/drivers/ovsidl/rows.py": {"ovs.db.idl.Row"},  # The original is too slow for 10,000 ports.
     # Only the process of `app run` imports these. docs/design/libraries.md has the reasons.
+    "vswitchctl/app_runner/addresses.py": {
+        "os_ken.lib.addrconv.ipv4.bin_to_text",
+        "os_ken.lib.addrconv.mac.bin_to_text",
+        "os_ken.lib.addrconv.mac.text_to_bin",
+        "os_ken.lib.type_desc.IPv4Addr.to_user",
+        "os_ken.lib.type_desc.MacAddr.from_user",
+        "os_ken.lib.type_desc.MacAddr.to_user",
+    },
     "vswitchctl/app_runner/aliases.py": {
         "os_ken.base.app_manager.RyuApp",
         "os_ken.exception.RyuException",
@@ -50,7 +64,11 @@ ALLOWED_PATCHES = {
         "sys.path",
     },
     "vswitchctl/app_runner/manager.py": {"os_ken.controller.ofp_handler.OFPHandler.start"},
-    "vswitchctl/app_runner/settings.py": {"os_ken.cfg.CONF", "os_ken.cfg.CONF.register_cli_opt"},
+    "vswitchctl/app_runner/settings.py": {
+        "os_ken.cfg.CONF",
+        "os_ken.cfg.CONF.register_cli_opt",
+        "oslo_config.iniparser.BaseParser.parse",
+    },
     "vswitchctl/app_runner/shutdown.py": {
         "os_ken.controller.controller.LOG.disabled",
         "threading.excepthook",
@@ -77,6 +95,38 @@ ALLOWED_PATCHES = {
     "vswitchctl/topology/formats/mininet_import/side_effects.py": {"os", "subprocess"},
 }
 """A patch needs a defect or a measurement as its reason, and its library needs an upper version bound."""
+
+ADDED_NAMES = {
+    "os_ken.base.app_manager.RyuApp",
+    "os_ken.exception.RyuException",
+    "ovs.db.idl._uuid_to_row",
+}
+"""These patches add a name, and are needless once the library has it."""
+
+OVERRIDDEN_METHODS = {
+    "api.server:_Uvicorn": "capture_signals main_loop shutdown startup",
+    "app_runner.green.threads:GreenThread": "kill link",
+    "app_runner.green.threads:Event": "wait",
+    "cli.parsing.command_classes:Command": (
+        "collect_usage_pieces format_epilog format_options invoke parse_args"
+    ),
+    "cli.parsing.command_classes:Group": "format_commands format_epilog parse_args",
+    "drivers.openflow.os_ken_overrides:SwitchDatapath": "_echo_request_loop _recv_loop set_state",
+    "drivers.openflow.os_ken_overrides:SessionApp": "_hello_failed start",
+    "drivers.ovsdb.client:Client": "run start",
+    "drivers.ovsdb.transaction:DatabaseApi": "create_transaction",
+    "drivers.ovsdb.transaction:DeadlineTransaction": "commit do_commit",
+    "drivers.ovsidl.jsonrpc:Connection": "recv recv_wait run send",
+    "drivers.ovsidl.jsonrpc:Session": "pick_remote run",
+    "drivers.ovsidl.rows:PlainColumns": "get",
+    "drivers.ovsidl.tls:TlsStream": "_open connect connect_wait recv",
+    "drivers.ovsidl.uuid_set:UuidSet": "copy diff",
+    "http_server.protocol:BoundedProtocol": (
+        "connection_lost connection_made data_received on_response_complete pause_writing resume_writing "
+        "shutdown timeout_keep_alive_handler"
+    ),
+}
+"""The methods of libraries that our subclasses replace. If one were renamed, nothing would call ours."""
 
 
 def map_library_names(tree: ast.AST) -> dict[str, str]:
@@ -129,6 +179,44 @@ def test_no_product_module_patches_a_library() -> None:
     patches = {str(path.relative_to(ROOT)): find_patches(path.read_text()) for path in paths}
     assert "vswitchctl/cli/main.py" in patches
     assert {file: names for file, names in patches.items() if names} == ALLOWED_PATCHES
+
+
+def list_patched_names() -> set[str]:
+    names = set().union(*ALLOWED_PATCHES.values())
+    return {name for name in names if name.partition(".")[0] not in sys.stdlib_module_names}
+
+
+@pytest.mark.default
+def test_each_patch_still_has_its_target() -> None:
+    """This needs a new process, because other tests have applied some of the patches."""
+    program = """if True:
+        import pkgutil, sys, os_ken.base.app_manager
+        for name in sys.argv[1:]:
+            try:
+                pkgutil.resolve_name(name)
+            except AttributeError:
+                print(name)
+    """
+    missing = subprocess.check_output([sys.executable, "-c", program, *list_patched_names()], text=True)
+    assert set(missing.split()) == ADDED_NAMES
+
+
+@pytest.mark.default
+@pytest.mark.parametrize("subclass", OVERRIDDEN_METHODS)
+def test_each_subclass_still_overrides_its_methods(subclass: str) -> None:
+    ours = resolve_name(f"vswitchctl.{subclass}")
+    methods = {name for name, value in vars(ours).items() if callable(value) and not name.startswith("__")}
+    overriding = {name for name in methods if hasattr(ours.__base__, name)}
+    assert overriding == set(OVERRIDDEN_METHODS[subclass].split())
+
+
+@pytest.mark.default
+def test_each_overridden_library_has_an_upper_bound() -> None:
+    bases = {resolve_name(f"vswitchctl.{subclass}").__base__.__module__ for subclass in OVERRIDDEN_METHODS}
+    overridden = {canonicalize_name(name.partition(".")[0]) for name in list_patched_names() | bases}
+    dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    bounded = {canonicalize_name(Requirement(text).name) for text in dependencies if "<" in text}
+    assert bounded == overridden | {"fastapi"}  # api/route_inputs.py reads its internals.
 
 
 @pytest.mark.parametrize(

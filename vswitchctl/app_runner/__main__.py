@@ -6,7 +6,6 @@ threads is imported.
 
 import json
 import sys
-from importlib import import_module
 
 from gevent import monkey
 
@@ -15,10 +14,7 @@ from vswitchctl.app_runner.launch import Options
 options = Options(*json.loads(sys.argv[1]))
 # As under Ryu, the threads of `threading` are green, so they can send messages. A debugger needs real ones.
 has_green_threading = ["--enable-debugger"] not in options.settings
-monkey.patch_all(thread=has_green_threading, queue=False)
-if has_green_threading:
-    # Python's other queues cooperate now, and gevent's lack attributes that apps use, such as `mutex`.
-    monkey.patch_module(import_module("queue"), import_module("gevent.queue"), ["SimpleQueue"])
+monkey.patch_all(thread=has_green_threading, queue=has_green_threading)
 
 from vswitchctl.app_runner.green import ryu_hub  # noqa: E402
 

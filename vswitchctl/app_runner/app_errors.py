@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import importlib
+import re
 from itertools import dropwhile
 from pathlib import Path
 from traceback import FrameSummary, StackSummary, TracebackException, extract_tb
 
 import os_ken
+from oslo_config.cfg import ConfigSourceValueError
 
 from vswitchctl.app_runner.aliases import MissingPart
 from vswitchctl.app_runner.green import eventlet_names
@@ -28,6 +30,8 @@ def describe(error: Exception) -> str:
     if isinstance(error, SyntaxError) and error.filename and Path(error.filename).is_file():
         place = f"{error.filename}, line {error.lineno}"
         return f"error: {place}: {error.msg}; correct the line, or if the file is for Python 2, {_CONVERT}"
+    if isinstance(error, ConfigSourceValueError):
+        return f"error: {_explain_bad_value(error)}"
     if isinstance(error, MissingPart):
         return f"error: {_locate(error)}{_explain_missing_part(str(error))}"
     if isinstance(error, ImportError) and (error.name or "").partition(".")[0] == "eventlet":
@@ -52,6 +56,12 @@ def _select_frames(frames: list[FrameSummary]) -> list[FrameSummary]:
 def _locate(error: Exception) -> str:
     frames = _select_frames(extract_tb(error.__traceback__))
     return f"{frames[-1].filename}, line {frames[-1].lineno}: " if frames else ""
+
+
+def _explain_bad_value(error: Exception) -> str:
+    # oslo.config has the name of the file only in its message, inside the text of a Python object.
+    problem = re.sub(r"LocationInfo\(.*?detail='(.*?)'\)", r"\1", " ".join(str(error).split()))
+    return f"{problem}; correct the value, and give a comment a line of its own"
 
 
 def _explain_missing_part(name: str) -> str:

@@ -22,6 +22,10 @@ class Options(NamedTuple):
     key_file: str
     cert_file: str
     ca_file: str
+    bridges: dict[str, str]
+    """The address of the controller of each applied bridge on this host, as far as the daemon has told."""
+    ovs_remote: str
+    """The database of Open vSwitch that has these bridges."""
 
 
 def is_file_name(app: str) -> bool:

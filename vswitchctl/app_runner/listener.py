@@ -24,14 +24,15 @@ LOG = logging.getLogger(__name__)
 
 
 class Listener:
-    def __init__(self, options: Options) -> None:
+    def __init__(self, address: str, options: Options) -> None:
         """Begin to listen. Raises UserError."""
+        self.address = address
         try:
-            self._tls = _tls_context(options) if options.listen.startswith("ssl:") else None
-            self._socket = _listen(options.listen)
+            self._tls = _tls_context(options) if address.startswith("ssl:") else None
+            self._socket = _listen(address)
         except OSError as error:
             raise UserError(
-                f"cannot listen on {options.listen}: {error}", "check --listen and the files for TLS"
+                f"cannot listen on {address}: {error}", "check --listen and the files for TLS"
             ) from error
 
     def serve(self) -> NoReturn:
@@ -64,7 +65,7 @@ def _listen(address: str) -> Any:
         return _listen_at(Path(address.removeprefix(UNIX)))
     server = parse_server_address(address)
     family = socket.AF_INET6 if server.address.version == 6 else socket.AF_INET
-    return hub.listen((str(server.address), server.port), family, reuse_port=False)
+    return hub.listen((str(server.address), server.port), family, socket.SOMAXCONN, reuse_port=False)
 
 
 def _listen_at(path: Path) -> socket.socket:
@@ -83,5 +84,5 @@ def _listen_at(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(path))
     path.chmod(0o600)
-    listener.listen()
+    listener.listen(socket.SOMAXCONN)
     return listener

@@ -6,14 +6,16 @@ import logging
 import sys
 from typing import NoReturn
 
+import gevent
 from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.ofp_handler import OFPHandler
+from os_ken.lib import hub
 
-from vswitchctl.app_runner import app_errors, shutdown, web_server
+from vswitchctl.app_runner import addresses, app_errors, applied_bridges, shutdown, web_server
 from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
-from vswitchctl.app_runner.settings import Settings, read_tcp_address, start_logging
+from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
 from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
@@ -38,31 +40,40 @@ def main(options: Options) -> NoReturn:
     sys.exit(failure or (0 if closed else 1))
 
 
-def _run(manager: AppManager, options: Options) -> NoReturn:
+def _run(manager: AppManager, options: Options) -> None:
     settings = Settings(options.settings)
     start_logging()
+    addresses.install()
     names = Loader(options).import_apps(manager)
     settings.finish()
     correct_stplib()
     load_apps(manager, names)
-    options = options._replace(listen=_choose_address(options.listen))
     web_socket = web_server.listen()
-    listener = Listener(options)
+    listeners = _listen(options)
+    served = [listener.address for listener in listeners]
+    applied_bridges.call_in(options, served)
     # The handler's own `start` would listen on TCP on all addresses.
     OFPHandler.start = OSKenApp.start
     contexts = manager.create_contexts()
     manager.instantiate_apps(**contexts)
+    check_values()
     web_server.serve(web_socket, contexts.values())
-    if options.listen.startswith("tcp:"):
-        LOG.warning("warning: %s", LOCAL_PORT_WARNING)
-    LOG.info("waiting for the bridges that have the key 'controller: %s'", options.listen)
-    listener.serve()
+    for address in served:
+        if address.startswith("tcp:"):
+            LOG.warning("warning: %s", LOCAL_PORT_WARNING)
+        LOG.info("waiting for the bridges that have the key 'controller: %s'", address)
+    gevent.joinall([hub.spawn(listener.serve, raise_error=True) for listener in listeners], raise_error=True)
 
 
-def _choose_address(listen: str) -> str:
+def _listen(options: Options) -> list[Listener]:
     tcp_address = read_tcp_address()
-    if listen and tcp_address not in (None, listen):
+    if options.listen and tcp_address not in (None, options.listen):
         raise UserError(
-            f"--listen is {listen}, but Ryu's options name {tcp_address}", "give only one address"
+            f"--listen is {options.listen}, but Ryu's options name {tcp_address}", "give only one address"
         )
-    return listen or tcp_address or default_address()
+    if chosen := options.listen or tcp_address:
+        return [Listener(chosen, options)]
+    listeners = [Listener(default_address(), options)]
+    if on_loopback := applied_bridges.listen_on_loopback(options):
+        listeners.append(on_loopback)
+    return listeners

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import io
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import redirect_stderr, suppress
 from itertools import chain
 from pathlib import Path
@@ -11,6 +11,7 @@ from typing import Any
 
 import oslo_config.cfg
 from os_ken import cfg, log
+from oslo_config.iniparser import BaseParser
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import controller_address
@@ -39,6 +40,7 @@ class Settings:
         """Parse the options that are known so far. Each item of `options` is a name with its values."""
         self._options = options
         self._register = cfg.CONF.register_cli_opt
+        _accept_byte_order_marks()
         cfg.CONF.set_default("ofp_listen_host", "127.0.0.1")
         self._parse_known()
 
@@ -85,6 +87,28 @@ class Settings:
             cfg.CONF(list(words), project="ryu", default_config_files=[], default_config_dirs=[])
         finally:
             cfg.CONF.register_cli_opt = self._register_late
+
+
+def _accept_byte_order_marks() -> None:
+    """Editors on Windows begin a file with this mark, which oslo.config would take for a part of a key."""
+    parse = BaseParser.parse
+
+    def parse_without_mark(parser: Any, lines: Iterable[str]) -> None:
+        parse(parser, [line.removeprefix("\ufeff") for line in lines])
+
+    BaseParser.parse = parse_without_mark
+
+
+def check_values(group: Mapping[str, Any] = cfg.CONF) -> None:
+    """Read every option, because oslo.config would report a bad value only when a handler reads it."""
+    for name in group:
+        try:
+            value = group[name]
+        except oslo_config.cfg.NoSuchOptError as error:
+            problem = f"the value of the option {name} has a $ that names no other option"
+            raise UserError(problem, "write $$ for a dollar sign") from error
+        if isinstance(value, cfg.ConfigOpts.GroupAttr):
+            check_values(value)
 
 
 def start_logging() -> None:

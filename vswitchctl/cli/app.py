@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import json
+import os
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from vswitchctl.errors import UserError
+from vswitchctl.cli.common import context
+from vswitchctl.cli.common.output import note_line
+from vswitchctl.errors import UserError, VswitchctlError
+
+if TYPE_CHECKING:
+    from vswitchctl.api_client.client import Client
 
 group = typer.Typer(help="Run your own OpenFlow controller.", no_args_is_help=True)
 
@@ -22,6 +29,7 @@ def _file_option(name: str, text: str) -> Any:
 
 @group.command(context_settings={"ignore_unknown_options": True})
 def run(
+    ctx: typer.Context,
     files: Annotated[
         list[str],
         typer.Argument(
@@ -35,7 +43,8 @@ def run(
             metavar="ADDRESS",
             help=(
                 "Accept bridges at unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT. Default: the socket "
-                ".vswitchctl/app.sock in your home directory."
+                ".vswitchctl/app.sock in your home directory, and for root also the tcp: address that the "
+                "applied bridges name."
             ),
         ),
     ] = None,
@@ -91,7 +100,39 @@ def run(
     address = _check_address(listen, tls_files)
     flags_file = str(user_flags.absolute()) if user_flags else ""
     samples = str(_find_samples(ryu_source)) if ryu_source else ""
-    become_manager(Options(apps, settings, flags_file, samples, address, *tls_files))
+    bridges, ovs_remote = _find_bridges(ctx)
+    become_manager(Options(apps, settings, flags_file, samples, address, *tls_files, bridges, ovs_remote))
+
+
+def _find_bridges(ctx: typer.Context) -> tuple[dict[str, str], str]:
+    """Return the controller of each bridge on this host, and their database. Only root can ask for them."""
+    from vswitchctl.api_client.client import Client
+    from vswitchctl.daemon.launch import running_settings
+
+    if os.geteuid() != 0:
+        return {}, ""
+    try:
+        settings = running_settings(context.settings(ctx))
+        if not settings.api_socket.exists():
+            return {}, ""
+        with Client(settings.api_socket) as client:
+            return _read_controllers(client, settings.host), settings.ovs_remote
+    except VswitchctlError as error:
+        note_line(f"the applied bridges are unknown, so they may need --listen: {error.message}")
+        return {}, ""
+
+
+def _read_controllers(client: Client, host: str) -> dict[str, str]:
+    # The replies stay plain JSON, because building the models of a topology would delay the apps.
+    bridges = json.loads(client.send("GET", "/bridges", query={"host": host}))
+    topologies = {bridge["name"]: bridge["topology"] for bridge in bridges if bridge["controlled"]}
+    controllers = {}
+    for topology in set(topologies.values()):
+        document = json.loads(client.send("GET", f"/topologies/{topology}"))["document"]
+        for name, node in document["nodes"].items():
+            if topologies.get(name) == topology and node.get("controller"):
+                controllers[name] = node["controller"]
+    return controllers
 
 
 def _check_apps(apps: list[str]) -> None:

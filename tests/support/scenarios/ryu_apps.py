@@ -6,7 +6,7 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -18,12 +18,14 @@ HUB, PLUG_IN = (block.text for block in documents.blocks("python", GUIDE))
 
 
 @contextmanager
-def controller(home: Path, sources: dict[str, str], *options: str) -> Iterator[subprocess.Popen]:
-    """Run apps, which print into the file `output`, and kill them at the end."""
+def controller(
+    home: Path, sources: dict[str, str], *options: str, env: Mapping[str, str] = os.environ
+) -> Iterator[subprocess.Popen]:
+    """Run apps, which print into the file `output`, and kill them at the end. `env` selects a daemon."""
     for name, source in sources.items():
         (home / name).write_text(source)
     command = [Path(sys.executable).with_name("vswitchctl"), "app", "run", *sources, *options]
-    environment = {**os.environ, "HOME": str(home)}
+    environment = {**env, "HOME": str(home)}
     with (
         (home / "output").open("w") as output,
         subprocess.Popen(command, cwd=home, env=environment, stdout=output, stderr=output) as process,

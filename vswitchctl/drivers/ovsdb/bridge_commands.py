@@ -17,7 +17,10 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, Owner, carries_bond, carries_tunnels
 
 RECONNECT_MILLISECONDS = 1000
-"""A bridge tries to reach its controller at this interval, which is the shortest that Open vSwitch allows."""
+"""A bridge tries to reach its controller at this interval, which is the shortest that Open vSwitch allows.
+
+`controller_attempts.py` handles the version that ignores it at first.
+"""
 
 
 class DeleteBridgeCommand(ChangeCommand):
