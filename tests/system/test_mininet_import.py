@@ -26,6 +26,19 @@ h2.cmd("ip route add 192.168.1.0/24 via 192.168.2.1")
 net.stop()
 """
 
+BRIDGED = """\
+from mininet.net import Mininet
+
+net = Mininet()
+middle = net.addHost("middle", ip=None)
+for name in ("h1", "h2"):
+    net.addLink(net.addHost(name), middle)
+net.build()
+middle.cmd("ip link add br0 up type bridge")
+for device in middle.intfNames():
+    middle.cmd("ip link set", device, "master br0")
+"""
+
 ISLANDS = """\
 from mininet.topo import Topo
 
@@ -48,6 +61,13 @@ def apply_script(stack: Stack, directory: Path, text: str, *options: str) -> Non
 def test_a_host_that_forwards_routes_between_a_switch_and_a_direct_link(stack: Stack, tmp_path: Path) -> None:
     apply_script(stack, tmp_path, ROUTED)
     assert "ttl=63" in run("ip", "netns", "exec", "h1", "ping", "-c1", "-w30", "192.168.2.2")
+
+
+def test_a_host_keeps_its_interfaces_in_its_own_bridge(stack: Stack, tmp_path: Path) -> None:
+    apply_script(stack, tmp_path, BRIDGED, "--commands", str(tmp_path / "lab.sh"))
+    run("sh", str(tmp_path / "lab.sh"))
+    stack.apply(tmp_path / "lab.yaml")
+    run("ip", "netns", "exec", "h1", "ping", "-c1", "-w30", "10.0.0.3")
 
 
 def test_unconnected_switches_in_one_subnet_stay_apart(stack: Stack, tmp_path: Path) -> None:

@@ -70,7 +70,8 @@ class Contents:
         In the root namespace, vswitchctl manages the MAC address and the IP addresses only for a host port.
         """
         is_endpoint = namespace != ROOT or link.is_host_side
-        master = self.by_index.get(link.master)
+        # A bridge inside a namespace belongs to the programs that run there.
+        master = self.by_index.get(link.master) if namespace == ROOT else None
         return VethEnd(
             namespace,
             link.name,
