@@ -43,13 +43,16 @@ def _about_the_set_up(recording: Recording, set_up: SetUp) -> Iterator[str]:
     if set_up.experiment:
         first, *later = set_up.experiment
         yield f"the file has the set-up, which ends before {first.place}, where the script {first.text}"
-        events: dict[str, str] = {}
+        measurements: dict[str, str] = {}
+        changes: dict[str, str] = {}
         for step in later:
-            if step.action in (Action.MEASURE, Action.CHANGE_NETWORK):
-                events.setdefault(step.text, step.place)
-            elif changes_network(step, set_up) and step.place not in (first.place, *events.values()):
-                events.setdefault(f"runs '{step.text.strip()}'", step.place)
-        if events:
+            if step.action == Action.MEASURE:
+                measurements.setdefault(step.text, step.place)
+            elif step.action == Action.CHANGE_NETWORK:
+                changes.setdefault(step.text, step.place)
+            elif changes_network(step, set_up) and step.place not in (first.place, *changes.values()):
+                changes.setdefault(f"runs '{step.text.strip()}'", step.place)
+        for events in filter(None, (changes, measurements)):
             listed = list_some([f"{text} ({place})" for text, place in events.items()])
             yield f"after the set-up, the script {listed}"
     elif recording.stop.place:

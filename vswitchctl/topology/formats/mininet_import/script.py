@@ -88,7 +88,7 @@ class Run:
             place = f"{error.filename or self._request.script}:{error.lineno or 1}"
             self._refuse(f"{place}: the file is not valid Python 3: {error.msg}", self._remedy(error))
         stack = traceback.extract_tb(error.__traceback__)
-        event = f"failed with {type(error).__name__}: {error}"
+        event = f"failed with {type(error).__name__}: {error}".removesuffix(": ")
         if isinstance(error, SystemExit):
             event = f"exited with {error.code or 0!r}"
         self._interrupt(stack, event, self._remedy(error), has_failed=True)
