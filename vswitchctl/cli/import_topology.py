@@ -306,9 +306,14 @@ def _chosen_controller(text: str | None, app_socket: str) -> str:
 def _name_controllers(topology: Topology, app_socket: str) -> None:
     from vswitchctl.topology.queries.controllers import controlled_bridges
 
-    for address in dict.fromkeys(bridge.controller for bridge in controlled_bridges(topology).values()):
-        listen = "" if address == app_socket else f" --listen {address}"
-        note_line(f"the bridges need a controller at {address}, such as: vswitchctl app run{listen} APP")
+    addresses = dict.fromkeys(bridge.controller or "" for bridge in controlled_bridges(topology).values())
+    for address in addresses:
+        # `app run` finds the port on loopback if the applied bridges name only one.
+        is_only_port = address.startswith("tcp:127.0.0.1:") and addresses.keys() <= {address, app_socket}
+        listen = "" if address == app_socket or is_only_port else f" --listen {address}"
+        command = f"vswitchctl app run{listen} APP"
+        when = "after 'apply' and as root" if is_only_port else "after 'apply'"
+        note_line(f"the bridges need a controller at {address}. Start one {when}, such as: {command}")
 
 
 def _refuse_overwriting(file: Path, output: Path | None, noun: str, option: str = "--output") -> None:

@@ -86,7 +86,8 @@ def test_a_script_keeps_its_names_numbers_and_link_parameters() -> None:
         {"delay": "250us"},
     ]
     assert "not carried over" not in result.notes
-    assert "vswitchctl app run --listen tcp:127.0.0.1:6699 APP" in result.notes
+    assert "a controller at tcp:127.0.0.1:6699" in result.notes
+    assert "vswitchctl app run APP" in result.notes
 
 
 def test_a_script_changes_nothing_and_all_that_is_left_out_is_listed() -> None:
