@@ -43,7 +43,7 @@ from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.tenants import TenantPart, extract_tenant_part
 
 SHARED_ENTITY_PREFIXES = ("nodes/", "links/")
-"""A tenant may trace a packet through the flows of these objects, whoever owns them."""
+"""A tenant may trace a packet through the flows of these objects, even if it does not own them."""
 
 ALLOWED_FLOW_FILTERS = frozenset(
     (

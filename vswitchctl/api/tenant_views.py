@@ -45,7 +45,7 @@ def build_own_view(view: V, owned: TenantPart) -> V | None:
     fields = vars(view)
     if fields.get("status") and fields["reason"]:
         is_readable = _may_read_reason(fields["status"], fields.get("entity", ""), owned)
-        given["reason"] = fields["reason"] if is_readable else "ask an admin, who can read the host's reason"
+        given["reason"] = fields["reason"] if is_readable else "ask an admin for the host's reason"
     return build_visible(view, **given)
 
 

@@ -495,7 +495,7 @@ def _initial_mac(end: VethEnd) -> str | None:
 
 
 def _loopback_request(spec: NamespaceSpec) -> bytes:
-    """Bring up the loopback device. Its alias tells people who owns the namespace."""
+    """Bring up the loopback device. Its alias shows people the owner of the namespace."""
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 

@@ -266,7 +266,7 @@ def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
 
 
 def describe_expected(details: ErrorDetails) -> str:
-    """Say what a key expects without quoting its value, or return '' if the error does not tell."""
+    """Say what a key expects without quoting its value, or return '' if that is unknown."""
     if details["type"] == "value_error":
         return _validator_error(details).problem
     return "expected a list" if details["type"] == "tuple_type" else ""
