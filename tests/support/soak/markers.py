@@ -23,7 +23,7 @@ def once_on_kernel(values):
 
 
 def is_left_out(item, datapath):
-    if item.config.option.soak:
+    if item.config.getoption("soak", default=False):
         return False
     markers = {marker.name for marker in item.iter_markers()}
     return "soak" in markers or ("soak_on_kernel" in markers and datapath != "userspace")
