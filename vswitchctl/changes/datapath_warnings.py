@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.concerns import concerning
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.datapath_limits import SCTP_PORTS
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.model.concerns import Concern, concerning
 
 
 def datapath_warnings(topology: Topology, desired: DesiredState, ovs_version: str) -> Iterator[WarningView]:

@@ -22,7 +22,7 @@ from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.topologies.allocation import allocate_rules
 from vswitchctl.intent.topologies.prepared import Basis, Prepared
-from vswitchctl.model.concerns import concerning
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -43,7 +43,6 @@ from vswitchctl.topology.validate import (
     no_address_issue,
     policy_subject,
 )
-from vswitchctl.model.concerns import Concern, concerning
 
 
 def prepare(request: ChangeRequest, basis: Basis) -> Prepared:

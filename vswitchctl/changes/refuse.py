@@ -12,7 +12,7 @@ from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_p
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.topologies.allocation import claims, underlay_claims
-from vswitchctl.model.concerns import concerning
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.document.placement import is_here
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end
@@ -24,7 +24,6 @@ from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.queries.endpoint_routes import installed_routes
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_submitted
-from vswitchctl.model.concerns import Concern, concerning
 
 MAX_LISTED = 4
 
@@ -229,9 +228,7 @@ def topology_warnings(here: Topology, netlink: ObservedNetlink, facts: Facts) ->
     warnings = list(_missing_device_warnings(here, netlink))
     for problem, _ in _find_wrong_checksums(here, facts):
         warnings.append(
-            WarningView(
-                code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY, concern=Concern()
-            )
+            WarningView(code="checksum-offload", message=problem, remedy=OFFLOAD_REMEDY, concern=Concern())
         )
     return tuple(warnings)
 

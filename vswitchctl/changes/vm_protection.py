@@ -9,14 +9,13 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vswitchctl.compiler.libvirt_protection import find_unprotected_interfaces, join_sentences
 from vswitchctl.errors import Conflict
-from vswitchctl.model.concerns import concerning
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import NicRefusal
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.model.concerns import Concern, concerning
 
 _MAX_LISTED_NICS = 4
 
@@ -45,7 +44,11 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[WarningView
     """Warn about renamed VMs, and about NICs whose protections in libvirt XML are not enforced."""
     for end, lost in find_unprotected_interfaces(here, vms):
         yield WarningView(
-            code="vm-unprotected", entity=f"interfaces/{end}", message=lost.what, remedy=lost.remedy, concern=concerning(lost.kind)
+            code="vm-unprotected",
+            entity=f"interfaces/{end}",
+            message=lost.what,
+            remedy=lost.remedy,
+            concern=concerning(lost.kind),
         )
     if not vms.names:
         return

@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.model.warning_kinds import group_by_kind, one_line, rank
-from vswitchctl.model.warning_kinds import VALIDATION_PREFIX
+from vswitchctl.model.warning_kinds import VALIDATION_PREFIX, group_by_kind, one_line, rank
 
 if TYPE_CHECKING:
+    from vswitchctl.model.views.entities import DocumentFindingView
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.status import StatusView
     from vswitchctl.model.views.warnings import WarningView
-    from vswitchctl.model.views.entities import DocumentFindingView
     from vswitchctl.topology.document import Finding
 
 

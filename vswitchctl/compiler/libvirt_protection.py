@@ -54,12 +54,15 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProt
             "filter", f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acl_remedy
         )
     if vif.isolated and not interface.acls:
-        yield LostProtection("isolation", "libvirt's port isolation has no effect on Open vSwitch", acl_remedy)
+        yield LostProtection(
+            "isolation", "libvirt's port isolation has no effect on Open vSwitch", acl_remedy
+        )
     profile = topology.qos.get(interface.qos or "")
     max_rate = None if profile is None else profile.max_rate
     if vif.outbound and (max_rate is None or max_rate.way(inbound=False) is None):
         yield LostProtection(
-            "limit", "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
+            "limit",
+            "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
             (
                 f"add 'qos: NAME' to the interface, and set 'max_rate: {{out: {vif.outbound}kbit}}' in that "
                 "QoS profile"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health
-from vswitchctl.model.concerns import Concern, concerning
 
 _fault = partial(Fault, area="paths", check="host protection")
 

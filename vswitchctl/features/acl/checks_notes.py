@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from vswitchctl.features.acl.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, path_text, place_in
 from vswitchctl.topology.notes import policy_users, unused_note
-from vswitchctl.model.concerns import Concern, concerning
-from dataclasses import replace
 
 MAX_NAMED_RULES: Final = 4
 """A note about a shadowed ACL rule lists at most this many of the rules that shadow it."""
@@ -19,7 +19,7 @@ MAX_NAMED_RULES: Final = 4
 
 def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: str, remedy: str) -> Finding:
     place = place_in(sources, topology, path)
-    return Finding("note", place.file, place.line, path_text(path), message, remedy)
+    return Finding("note", *place, path_text(path), message, remedy)
 
 
 def unused_policy_notes(topology: Topology, sources: Mapping[str, str]) -> Iterator[Finding]:

@@ -15,7 +15,7 @@ from vswitchctl.drivers.through_host.exit_routes import (
 from vswitchctl.drivers.through_host.routes import RouteLookup, WayOut
 from vswitchctl.drivers.through_host.table import has_nft
 from vswitchctl.errors import Conflict
-from vswitchctl.model.concerns import concerning
+from vswitchctl.model.concerns import Concern, concerning
 from vswitchctl.model.document.placement import tunnel_ends
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
@@ -23,7 +23,6 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits
-from vswitchctl.model.concerns import Concern, concerning
 
 
 def refuse_on_host(check: HostCheck) -> None:

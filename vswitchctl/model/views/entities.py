@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
-from typing import Any
+from typing import Any, Self
 
 from pydantic import Field
 
@@ -13,8 +14,6 @@ from vswitchctl.model.state.intent import GenerationKind
 from vswitchctl.model.topology import Qos, RouterRoute
 from vswitchctl.model.views.common import RequestBody, Status, View
 from vswitchctl.model.views.topology import TopologyDocument
-from typing import Self
-from collections.abc import Iterable
 
 
 class DeclaredView(View):

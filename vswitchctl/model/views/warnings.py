@@ -28,7 +28,6 @@ SITE_CODES: Final = frozenset(
 """The codes of the warnings that follow from the database alone, and therefore name no host."""
 
 
-
 class WarningView(View):
     """A problem that does not stop a request."""
 

@@ -186,4 +186,4 @@ def _parse_weight(value: Any) -> float:
 
 
 def _warn(source: Source, place: Place, path: str, message: str, remedy: str) -> None:
-    source.findings.append(Finding("warning", place.file, place.line, path, message, remedy))
+    source.findings.append(Finding("warning", *place, path, message, remedy))

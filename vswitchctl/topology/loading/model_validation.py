@@ -154,7 +154,7 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
         word = str(value).lower()
         remedy = remedies.get(path, f'write "{word}" in quotes if you mean a string')
         message = f"this key does not accept a boolean such as {word}"
-        findings.append(Finding("error", position.file, position.line, path_text(path), message, remedy))
+        findings.append(Finding("error", *position, path_text(path), message, remedy))
     return findings
 
 
