@@ -15,7 +15,7 @@ from openflow_apps.acl.directions import ALLOWED, ENDED_MARK, FROM, RELATED, TRA
 from openflow_apps.acl.rules import EST, FAMILIES, IPS, NEW, REL, RPL, service_matches
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import AclRule, AclSet, PortAcl, Switch, SwitchPort
+from vswitchctl.model.switch import AclRule, PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, load, move, resubmit
 from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
@@ -150,10 +150,6 @@ def _port_part(port: SwitchPort) -> Part:
     return Part(port.ofport, (port.ofport, port.acl), _port_flows)
 
 
-def _rules_with_names(acl_set: AclSet) -> tuple[AclRule, ...]:
-    return tuple(rule for rule in acl_set.rules if rule.dns_names)
-
-
 @dataclass(frozen=True)
 class DnsRules:
     """The app for rules with the peer `dns`. It adds no flows to a bridge without such rules."""
@@ -171,7 +167,7 @@ class DnsRules:
             return
         sets_with_names = set()
         for acl_set in switch.acl_sets:
-            rules = _rules_with_names(acl_set)
+            rules = tuple(rule for rule in acl_set.rules if rule.dns_names)
             if rules:
                 sets_with_names.add(acl_set.number)
                 yield Part(("set", acl_set.number), (acl_set.owner, acl_set.number, rules), _set_flows)

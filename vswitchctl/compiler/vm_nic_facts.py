@@ -300,9 +300,6 @@ class _NicLocator:
             ovs_bridge=self._foreign.get(device, "") if port_marks is None else port_marks.former,
         )
 
-    def _detoured(self, device: str) -> bool:
-        return find_detour(self._netlink.owned, device) is not None
-
     def _detour_mtu(self, device: str) -> int:
         """Return the MTU of a TAP device's detour, which must not shrink while libvirt is silent, or 0."""
         pair = find_detour(self._netlink.owned, device)
@@ -327,7 +324,7 @@ class _NicLocator:
                     ovs_bridge=marks.former,
                     status="stale",
                     reason=reason,
-                    host_checksum=self._detoured(device),
+                    host_checksum=find_detour(self._netlink.owned, device) is not None,
                     mtu=self._detour_mtu(device),
                     ours=True,
                 )

@@ -30,10 +30,15 @@ def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
     To reach another namespace, use `run_in_namespace`. Avoid IPRoute's option `netns`, which forks the
     process.
     """
+    return call_socket(lambda: IPRoute(ext_ack=True), action)
+
+
+def call_socket(open_socket: Callable[[], Any], action: Callable[[Any], Result]) -> Result:
+    """Do the same as `call_iproute` with any socket of pyroute2."""
 
     def run() -> Result:
-        with IPRoute(ext_ack=True) as iproute:
-            return action(iproute)
+        with open_socket() as opened:
+            return action(opened)
 
     try:
         return run_in_thread(run)

@@ -172,15 +172,8 @@ def _line_from_event(event: EventView) -> AclLogLine:
     return AclLogLine(number=int(event.fields["line"]), time=event.time, topology=event.topology, **fields)
 
 
-def line_text(line: AclLogLine) -> str:
-    """Format an ACL log line as key=value pairs.
-
-    Free text from the topology is quoted and escaped, so that such text cannot forge a log line.
-    """
-    return _format_pairs(line.topology, line.model_dump(exclude={"number", "time", "topology"}))
-
-
 def _format_pairs(topology: str, fields: Mapping[str, Any]) -> str:
+    """Format a log line as key=value pairs. Free text is quoted, so that it cannot forge a line."""
     pairs = {
         "acl": f"{topology}/{fields['acl']}",
         **{name: fields[name] for name in ("rule", "verdict", "direction", "interface", "bridge")},

@@ -12,7 +12,7 @@ from vswitchctl.features.qos.guaranteed_rates import (
 )
 from vswitchctl.features.qos.stand_ins import declared_name, with_stand_ins
 from vswitchctl.model.datapath_limits import MAX_QUEUE_RATE, QUEUES
-from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
+from vswitchctl.model.document.qos import burst_bits, rate_bits, value_for_direction
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Topology, Vm
@@ -61,7 +61,7 @@ def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
     A queue limits only the packets that leave the switch, and supports rates only up to MAX_QUEUE_RATE.
     """
     uses_queue = profile.mechanism == "queue"
-    inbound_rate = _value_for_direction(profile.max_rate, inbound=True) if uses_queue else None
+    inbound_rate = value_for_direction(profile.max_rate, inbound=True) if uses_queue else None
     if uses_queue and inbound_rate is None and profile.min_rate is None:
         yield Issue(
             (*path, "mechanism"),
@@ -82,7 +82,7 @@ def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
 
 
 def _check_min_rate(path: Path, profile: Qos) -> Iterator[Issue]:
-    outbound_rate = _value_for_direction(profile.max_rate, inbound=False)
+    outbound_rate = value_for_direction(profile.max_rate, inbound=False)
     if (
         profile.min_rate is not None
         and outbound_rate is not None
@@ -98,8 +98,8 @@ def _check_min_rate(path: Path, profile: Qos) -> Iterator[Issue]:
 def _check_burst(path: Path, profile: Qos) -> Iterator[Issue]:
     """Check the burst against `max_rate`. Report only the first direction that is wrong."""
     for inbound in (True, False):
-        burst = _value_for_direction(profile.burst, inbound)
-        rate = _value_for_direction(profile.max_rate, inbound)
+        burst = value_for_direction(profile.burst, inbound)
+        rate = value_for_direction(profile.max_rate, inbound)
         if burst is None:
             continue
         burst_path: Path = (*path, "burst")
@@ -113,11 +113,6 @@ def _check_burst(path: Path, profile: Qos) -> Iterator[Issue]:
             )
             yield Issue(burst_path, message, f"set 'burst' to at most {rate}")
             return
-
-
-def _value_for_direction(value: BothWays | None, inbound: bool) -> str | None:
-    setting: str | None = None if value is None else value.way(inbound)
-    return setting
 
 
 def check_queue_datapaths(subject: Subject) -> Iterator[Issue]:
@@ -208,7 +203,7 @@ def _check_burst_fits_frame(
     frame_bits = 8 * ((interface.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     frame_kilobits = (frame_bits + 999) // 1000  # Round up, because a meter counts whole kilobits.
     for inbound in (True, False):
-        burst = _value_for_direction(profile.burst, inbound)
+        burst = value_for_direction(profile.burst, inbound)
         if burst is not None and burst_bits(burst) // 1000 < frame_kilobits:
             yield Issue(
                 path,

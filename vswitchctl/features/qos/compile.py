@@ -15,7 +15,7 @@ from vswitchctl.compiler.layout_parts import host_layout, link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.features.qos.compile_queues import port_queues, queue_number, queue_remarks
-from vswitchctl.model.document.qos import BothWays, burst_bits, dscp_number, rate_bits
+from vswitchctl.model.document.qos import burst_bits, dscp_number, rate_bits, value_for_direction
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import Limit, PortLimits
@@ -90,9 +90,9 @@ def _build_port_limits(
         Owner(topology, entity),
         number,
         rate_from=_bit_rate_limit(profile, frame_bits, min_burst, inbound=False),
-        packets_from=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=False)),
+        packets_from=_packet_rate_limit(value_for_direction(profile.max_pps, inbound=False)),
         rate_to=rate_to,
-        packets_to=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=True)),
+        packets_to=_packet_rate_limit(value_for_direction(profile.max_pps, inbound=True)),
         broadcast=_packet_rate_limit(storm.broadcast),
         multicast=_packet_rate_limit(storm.multicast),
         unknown_unicast=_packet_rate_limit(storm.unknown_unicast),
@@ -104,11 +104,6 @@ def _build_port_limits(
 def _needs_inbound_meter(profile: Qos) -> bool:
     rate = None if profile.mechanism == "queue" else profile.max_rate
     return any(value is not None and value.way(inbound=True) is not None for value in (rate, profile.max_pps))
-
-
-def _value_for_direction(value: BothWays | None, inbound: bool) -> int | None:
-    setting: int | None = None if value is None else value.way(inbound)
-    return setting
 
 
 def _bit_rate_limit(profile: Qos, frame_bits: int, min_burst: int, inbound: bool) -> Limit | None:

@@ -204,6 +204,11 @@ class BothWays(BaseModel):
         return getattr(self, "in" if inbound else "out")
 
 
+def value_for_direction(limit: BothWays | None, inbound: bool) -> Any:
+    """Return `limit.way`, or None if the key of the limit is not set."""
+    return None if limit is None else limit.way(inbound)
+
+
 def _both_directions_validator(check: Callable[[Any], Any]) -> BeforeValidator:
     """Return a validator that expands a single limit to {'in': limit, 'out': limit}.
 

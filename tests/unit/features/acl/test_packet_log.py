@@ -16,7 +16,7 @@ from tests.support.samples.acl_lan import lan
 from tests.support.samples.shared_zone import two_hosts
 from vswitchctl.diagnostics.telemetry.journal import MAX_ACL_LINES
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.acl.packet_log import AclLog, line_text
+from vswitchctl.features.acl.packet_log import AclLog, _format_pairs
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
@@ -207,3 +207,7 @@ V6 = bytes.fromhex("fd000001000000000000000000000001fd00000100000000000000000000
 )
 def test_a_packet_in_words(frame: bytes, words: str) -> None:
     assert frame_words(frame) == words
+
+
+def line_text(line) -> str:
+    return _format_pairs(line.topology, line.model_dump(exclude={"number", "time", "topology"}))

@@ -12,15 +12,15 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
 
-from pyroute2 import IPRoute
+from pyroute2 import IPRoute, WireGuard
 
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink import ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.parse import Link, parse_link
-from vswitchctl.drivers.netlink.pyroute2_calls import call_iproute
-from vswitchctl.drivers.netlink.wireguard.settings import Peer, call_wireguard, correct_settings
+from vswitchctl.drivers.netlink.pyroute2_calls import call_iproute, call_socket
+from vswitchctl.drivers.netlink.wireguard.settings import Peer, correct_settings
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE
@@ -101,8 +101,8 @@ def _correct_device(spec: DeviceSpec) -> bool:
     if link is None or not is_owned(link):
         raise ApplyError(f"another program has deleted or replaced device '{WIREGUARD_DEVICE}'")
     has_changed = _correct_filter(link.index, _tunnel_filter(spec.address, spec.udp_ports))
-    has_changed |= call_wireguard(
-        lambda wg: correct_settings(wg, spec.private_key, spec.public_key, spec.peers)
+    has_changed |= call_socket(
+        WireGuard, lambda wg: correct_settings(wg, spec.private_key, spec.public_key, spec.peers)
     )
     route_localnet = IPV4_SETTINGS / WIREGUARD_DEVICE / "route_localnet"
     if not link.up or link.mtu != spec.mtu or not int(route_localnet.read_text()):

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-from pyroute2 import NetlinkError, WireGuard
+from pyroute2 import WireGuard
 
-from vswitchctl.drivers.netlink.pyroute2_calls import to_os_error
-from vswitchctl.drivers.netns import run_in_thread
 from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, WIREGUARD_PORT
 
 LOG = logging.getLogger(__name__)
-
-Result = TypeVar("Result")
 
 
 class Peer(NamedTuple):
@@ -34,19 +30,6 @@ class _Settings:
     port: int = 0
     endpoints: dict[str, tuple[str, int]] = field(default_factory=dict)
     allowed_ips: dict[str, list[str]] = field(default_factory=dict)
-
-
-def call_wireguard(action: Callable[[WireGuard], Result]) -> Result:
-    """Call `action` with a pyroute2 WireGuard socket in a new thread. Raises OSError."""
-
-    def run() -> Result:
-        with WireGuard() as wireguard:
-            return action(wireguard)
-
-    try:
-        return run_in_thread(run)
-    except NetlinkError as error:
-        raise to_os_error(error) from error
 
 
 def correct_settings(
