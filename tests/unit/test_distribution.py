@@ -120,8 +120,8 @@ def test_the_daemon_does_not_start_with_the_blake2_of_fips_mode(
 
 
 def test_a_process_is_stopped_by_a_python_without_pidfd_functions(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(os, "pidfd_open")
-    monkeypatch.delattr(signal, "pidfd_send_signal")
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         assert not wait_exit(process.pid, 0)
         assert end_process(process.pid)
