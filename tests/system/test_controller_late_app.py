@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from pathlib import Path
 
 import yaml
@@ -16,6 +17,18 @@ from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 
 stack = fresh_stack
+
+WITHOUT_FLOWS = """
+from ryu.base.app_manager import RyuApp
+from ryu.controller import handler, ofp_event
+
+class Listening(RyuApp):
+    OFP_VERSIONS = [1]
+
+    @handler.set_ev_cls(ofp_event.EventOFPPacketIn, handler.MAIN_DISPATCHER)
+    def received(self, event):
+        print("ethertype", event.msg.data[12:14].hex())
+"""
 
 
 def apply_guide(stack: Stack, home: Path, first: str, second: str) -> None:
@@ -50,6 +63,23 @@ def test_waiting_bridges_connect_without_an_option_and_keep_their_flows(stack: S
     assert "app.sock" in output
     assert [count_restarts(stack, bridge) for bridge in ("s1", "s2")] == [2, 2]
     assert "table=7" in stack.ofctl("dump-flows", "s1")
+
+
+def test_an_app_without_flows_sees_the_traffic_that_began_before_it(stack: Stack, tmp_path: Path) -> None:
+    address = f"tcp:127.0.0.1:{free_port()}"
+    apply_guide(stack, tmp_path, address, f"unix:{tmp_path}/absent.sock")
+    stack.ofctl("add-flow", "s1", "table=7,actions=drop")
+    stack.ofctl("add-flow", "s1", "in_port=99,actions=drop")
+    command = ["ip", "netns", "exec", "h1", "timeout", "120", "ping", "-q", "10.0.0.2"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as pinging:
+        try:
+            # This app does not know the daemon, so nothing else makes the switch check its cache.
+            with controller(tmp_path, {"app.py": WITHOUT_FLOWS}, "--listen", address):
+                until_listening(tmp_path)
+                until(lambda: "ethertype 0806" in (tmp_path / "output").read_text(), "ARP arrives", 30)
+        finally:
+            pinging.terminate()
+    assert stack.ofctl("dump-flows", "s1").count("actions=drop") == 2
 
 
 def test_the_bridges_of_another_controller_are_left_alone(stack: Stack, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.ofp_handler import OFPHandler
 from os_ken.lib import hub
 
-from vswitchctl.app_runner import addresses, app_errors, applied_bridges, shutdown, web_server
+from vswitchctl.app_runner import addresses, app_errors, applied_bridges, cached_drops, shutdown, web_server
 from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
@@ -57,6 +57,7 @@ def _run(manager: AppManager, options: Options) -> None:
     contexts = manager.create_contexts()
     manager.instantiate_apps(**contexts)
     check_values()
+    cached_drops.clear_on_connection()
     web_server.serve(web_socket, contexts.values())
     for address in served:
         if address.startswith("tcp:"):

@@ -33,7 +33,8 @@ def restart_attempts(remote: str, bridges: Collection[str]) -> None:
         if row["name"] not in bridges or never_connected.isdisjoint(as_list(row["controller"])):
             continue
         versions = sorted(as_list(row["protocols"]))
-        if versions in ([], _ALL_VERSIONS):  # Any other list is the user's choice.
+        # Any other list was set by hand. A topology's key `protocols` uses a relay instead of this column.
+        if versions in ([], _ALL_VERSIONS):
             updates.append(_reword_versions(row["name"], versions))
     try:
         results = call(remote, "transact", [_DATABASE, *updates], _TIMEOUT)
