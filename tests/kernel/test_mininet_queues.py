@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -13,22 +12,44 @@ from tests.support.daemon.stack import Stack
 from tests.support.mininet_labs.comparison import Outcome, through_import, under_mininet
 from tests.support.mininet_labs.random_scripts import HOSTS, write_script
 
+# They measure one direction, because replies at the full rate would keep any queue that once forms.
+SENDER = """
+import socket, time
+link = socket.socket(type=2)
+for _ in range(500):
+    link.sendto(str(time.time()).ljust(1472).encode(), ("10.0.0.2", 9000))
+    time.sleep(0.01)
+"""
+RECEIVER = """
+import socket, time
+link = socket.socket(type=2)
+link.bind(("", 9000))
+while True:
+    sent = float(link.recv(1472))
+    print(time.time() - sent, flush=True)
+"""
 
-def loaded_round_trip(outcome: Outcome) -> float:
-    times = re.findall(r"time=([\d.]+)", outcome.changed_files["ping.log"])
+
+def loaded_delay(outcome: Outcome) -> float:
+    times = outcome.changed_files["delays.log"].split()
     return median(map(float, times[len(times) // 2 :]))
 
 
 @pytest.mark.alone
 def test_a_full_queue_delays_as_long_as_under_mininet(stack: Stack, tmp_path: Path, datapath: str) -> None:
-    # The delay holds 9 frames, which would add a third to the round trip if the queue had them too.
-    overload = 'h1.cmd("ping -c 1 10.0.0.2; ping -s 1472 -i 0.01 -c 500 10.0.0.2 >ping.log")'
-    script = write_script(Random(0), [overload, "net.pingAll()"], link="bw=100")
-    script = script.replace("bw=100", 'bw=0.25, delay="450ms", max_queue_size=18', 1)
+    # The delay holds 9 frames, which would add half to the time if the queue had them too.
+    lines = [
+        f'receiver = h2.popen(["/usr/bin/python3", "-c", {RECEIVER!r}], stdout=open("delays.log", "w"))',
+        'h1.cmd("ping -c 2 10.0.0.2")',
+        f'h1.pexec(["/usr/bin/python3", "-c", {SENDER!r}])',
+        "receiver.kill(); net.pingAll()",
+    ]
+    script = write_script(Random(0), lines, link="bw=100")
+    script = script.replace("bw=100", 'bw=0.25, delay="450ms", max_queue_size=20', 1)
     real = under_mininet(stack, tmp_path / "mininet", script, datapath)
     imported = through_import(stack, tmp_path / "import", script, HOSTS)
-    print(loaded_round_trip(real), loaded_round_trip(imported))
-    assert loaded_round_trip(imported) == pytest.approx(loaded_round_trip(real), rel=0.1)
+    print(loaded_delay(real), loaded_delay(imported))
+    assert loaded_delay(imported) == pytest.approx(loaded_delay(real), rel=0.1)
 
 
 def test_vlan_devices_reach_the_same_hosts(stack: Stack, tmp_path: Path, datapath: str) -> None:

@@ -82,7 +82,7 @@ def test_a_script_keeps_its_names_numbers_and_link_parameters() -> None:
     assert [link.get("emulate") for link in result.links] == [
         None,
         None,
-        {"rate": "0.5mbit", "delay": "5ms", "jitter": "1ms", "loss": "2%", "queue": 30},
+        {"rate": "0.5mbit", "delay": "5ms", "jitter": "1ms", "loss": "2%", "queue": 29},
         {"delay": "250us"},
     ]
     assert "not carried over" not in result.notes
@@ -470,7 +470,7 @@ def test_an_app_that_runs_tc_learns_that_the_daemon_restores_the_qdiscs() -> Non
     assert "runs tc" not in converted(recorded())[1]
 
 
-@pytest.mark.parametrize(("delay", "queue"), [("0ms", 20), ("10ms", 12)])
+@pytest.mark.parametrize(("delay", "queue"), [("0ms", 20), ("10ms", 11), ("50ms", 10)])
 def test_a_queue_has_no_room_for_the_packets_that_mininet_delays(delay: str, queue: int) -> None:
     recording = recorded()
     for port in recording.links[0]:

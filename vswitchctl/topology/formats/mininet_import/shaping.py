@@ -13,6 +13,8 @@ _TIME: Final = re.compile(r"(\d+\.?\d*|\.\d+)\s*(?:([mu]?s)(?:ecs?)?)?")
 
 _SECONDS: Final = {"us": 1e-6, "ms": 1e-3, "s": 1.0}
 _FULL_FRAME_BITS: Final = 1514 * 8
+_FIRST_BURST: Final = 10
+"""TCP begins with this many segments at once (RFC 6928)."""
 _DEFAULT_LIMIT: Final = 1000
 """netem holds this many packets without `max_queue_size` (see tc-netem(8))."""
 
@@ -50,20 +52,23 @@ def _delayed_frames(shaping: dict[str, str]) -> int:
         return 0
     number, unit = match.groups("us")
     bits = float(shaping.get("bw", 0)) * 1e6 * float(number) * _SECONDS[unit]
-    return math.floor(bits / _FULL_FRAME_BITS)
+    return math.ceil(bits / _FULL_FRAME_BITS)
 
 
 def _queue(recording: Recording, link: str, limit: int, delayed: int) -> int:
     """Convert the limit of netem, which also counts the delayed packets, into the packets that can wait."""
-    if delayed >= limit:
+    # An idle link of Mininet takes a burst up to its limit, whereas TCP stalls behind a tiny queue.
+    shortest = min(limit, _FIRST_BURST)
+    if limit - delayed < shortest:
         recording.remark(
-            "max_queue_size is too small for the delayed packets, so Mininet stays below the link's rate. "
-            "The link can now reach it, and has 'queue: 1'",
+            "the delayed packets use up most or all of max_queue_size. 'queue' keeps room for a burst, so "
+            "the link's loss and throughput under load differ from Mininet's",
             link,
         )
-    elif delayed:
+        return max(shortest, limit // 2)
+    if delayed:
         recording.remark("'queue' is max_queue_size without the full frames that the delay holds", link)
-    return max(1, limit - delayed)
+    return limit - delayed
 
 
 def _number(text: str, decimals: int = 5) -> str:
