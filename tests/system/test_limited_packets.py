@@ -230,12 +230,17 @@ def test_a_port_over_its_limit_does_not_silence_the_others_of_a_flood(
 @pytest.mark.default
 def test_a_limit_drops_packets_that_arrive_without_it(limited: tuple[Stack, Path]) -> None:
     stack, file = limited
-    ping = enter("other", "ping", "-q", "-c", "50", "-l", "50", "-W", "5", SERVER[0])
-    run(*enter("other", "ping", "-c", "1", "-w", "30", SERVER[0]))
-    assert " 50 received" in run(*ping)
+
+    def replies_to_50_pings_at_once() -> int:
+        run(*enter("other", "ping", "-c", "1", "-w", "30", SERVER[0]))  # A single ping always gets through.
+        output = run(*enter("other", "ping", "-q", "-c", "50", "-l", "50", "-W", "5", SERVER[0]), check=False)
+        (count,) = re.findall(r"^50 packets transmitted, (\d+) received", output, re.MULTILINE)
+        return int(count)
+
+    assert replies_to_50_pings_at_once() == 50
     file.write_text(example().replace("{max_rate: {in: 10mbit, out: 20mbit}}", "{max_pps: {in: 10}}"))
     stack.apply(file)
-    assert " 50 received" not in run(*ping)  # ping fails unless some replies arrive.
+    assert replies_to_50_pings_at_once() < 50
 
 
 @pytest.mark.default
