@@ -327,7 +327,7 @@ def test_a_bridge_with_ports_of_others_stays_until_they_are_gone(
     driver.apply([add("br-a"), add("br-b"), add(PortKey("br-a", "p1"))])
     ovs.vsctl("add-port", "br-a", "theirs")
     observed = driver.read_until(lambda observed: observed.foreign)
-    assert observed.foreign == (Foreign("port", "theirs", "on bridge br-a"),)
+    assert observed.foreign == (Foreign("port", "theirs", "br-a"),)
 
     (failure,) = driver.apply(remove_all(observed))
 

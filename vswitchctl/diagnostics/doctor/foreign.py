@@ -43,12 +43,11 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
 def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
     for foreign in facts.foreign.objects:
         if foreign.kind == "port":
-            port = f"{foreign.name} {foreign.detail}".rstrip()
             yield _fault(
                 check="ports",
-                reason=f"port {port} is not managed by vswitchctl",
+                reason=f"port {foreign.name} on bridge {foreign.detail} is not managed by vswitchctl",
                 remedy=f"if you do not need the port, run: ovs-vsctl del-port {foreign.name}",
-                concern=concerning("port", foreign.name),
+                concern=concerning("port", foreign.name, foreign.detail),
             )
         elif foreign.kind == "sflow":
             yield _fault(

@@ -273,7 +273,7 @@ class _SnapshotBuilder:
         else:
             self.foreign_ports[port.name] = f"{bridge.name} {port.vlan}".rstrip()
             if bridge.spec is not None:
-                self.foreign.append(Foreign("port", port.name, f"on bridge {bridge.name}"))
+                self.foreign.append(Foreign("port", port.name, bridge.name))
         if bridge.spec is not None:
             self._add_port_status(key, port)
 

@@ -50,12 +50,13 @@ def warn_of_mirrors(topology: Topology, stored: Stored | None) -> Iterator[Warni
     """Yield the warnings about mirrors. Mirrors between tenants appear in every plan, even if unchanged."""
     for (tenant, sensor_tenant), crossing in group_cross_tenant_mirrors(topology).items():
         for source in crossing:
+            directions = ("in", "out") if source.mirror.direction == "both" else (source.mirror.direction,)
             yield WarningView(
                 code="mirror-between-tenants",
                 message=f"tenant '{sensor_tenant}' can read traffic of tenant '{tenant}': {source.summary}",
                 remedy="remove the mirror unless that is intended",
                 concern=concerning(
-                    "source", sensor_tenant, tenant, source.name, source.mirror.to, source.mirror.direction
+                    "source", sensor_tenant, tenant, source.name, source.mirror.to, *directions
                 ),
             )
     sources = list_declared_mirrors(topology)

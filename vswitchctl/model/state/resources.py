@@ -442,6 +442,7 @@ class Foreign:
     kind: str
     name: str
     detail: str = ""
+    """The bridge of a port, or the description of a QoS record."""
 
 
 class Device(NamedTuple):

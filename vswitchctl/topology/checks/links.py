@@ -327,8 +327,14 @@ def check_networks_connected(subject: Subject) -> Iterator[Issue]:
                 f"network '{name}' is split into {len(parts)} parts that have no path between them: {listed}"
             )
             remedy = "add links between bridges to connect the separate parts of the network"
+            _, *other_parts = sorted(map(sorted, parts))
+            cut_off = [bridge for part in other_parts for bridge in part]
             yield Issue(
-                ("networks", name), message, remedy, "warning", concerning("split", name, *map(min, parts))
+                ("networks", name),
+                message,
+                remedy,
+                "warning",
+                concerning("split", name, *cut_off, extent=len(parts)),
             )
         else:
             yield from _check_joining_bridges(subject, name, external)

@@ -160,7 +160,7 @@ FAULTS: list[tuple[HostFacts, str, str, str]] = [
 "was issued for host 'hv2', but this host is 'hv1'"
 )),
     (with_certificate(unknown="it is not there"), "error", "certificates", "not there"),
-    (with_foreign(objects=(Foreign("port", "eth7", "on bridge br-a"),)), "warning", "ports", "port eth7"),
+    (with_foreign(objects=(Foreign("port", "eth7", "br-a"),)), "warning", "ports", "port eth7"),
     (with_foreign(objects=(Foreign("qos", "p1", "linux-htb"),)), "warning", "QoS", "linux-htb"),
     (with_foreign(flows={"br-a": 1}), "warning", "flows", "1 flow from other programs"),
     (with_foreign(meters={"br-a": 2}), "warning", "meters", "2 meters from other programs"),
