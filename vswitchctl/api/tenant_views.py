@@ -13,7 +13,7 @@ from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.connections import ConnectionView, MacView
 from vswitchctl.model.views.entities import RouterView
-from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.objects import AddressView, InterfaceView, NatView, NodeView, RouteView
 from vswitchctl.model.views.trace import FaultView
 from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart
@@ -109,7 +109,12 @@ def _describe_health(view: HealthView | FaultView) -> dict[str, Any]:
     if view.kind in _OWN_PARTS:
         blocks = [build_visible(block, port=block.port) for block in getattr(view, "blocks", ())]
         return view.model_dump(include={"reason", "remedy", "ports", "cause"}) | {"blocks": blocks}
-    reason = _SHARED_FAULTS.get(view.kind, "the {kind} {name} needs attention").format_map(vars(view))
+    if Section.LINKS.has(view.entity):  # Most replies call a link a tunnel, and give it no name.
+        view = view.model_copy(update={"kind": "link", "name": Section.LINKS.name_of(view.entity)})
+    template = _SHARED_FAULTS.get(view.kind, "the {kind} {name} needs attention")
+    if isinstance(view, HealthView) and view.health is Health.UNKNOWN:
+        template = "host {host} cannot check the {kind} {name}"
+    reason = template.format_map(vars(view))
     if view.kind == "gateway":  # Only its remedy can name further networks.
         reason = view.reason
     cause = f"{view.kind}:{view.topology}/{view.entity}:{view.name}"

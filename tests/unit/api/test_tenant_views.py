@@ -33,7 +33,7 @@ from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, 
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.model.views.health import Blockage, HealthView
+from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.model.views.inventory import PortView
 from vswitchctl.model.views.tokens import CALLER, Caller, NewToken, Role, tenant_name
 from vswitchctl.model.views.topology import TopologyDocument
@@ -168,6 +168,19 @@ def test_a_fault_at_the_border_is_described_from_its_fields(red: TenantScope, ki
     assert FOREIGN not in view.model_dump_json()
     assert view.is_fault
     assert "hv2" in view.reason or "198.51.100.1" in view.reason
+
+
+@pytest.mark.parametrize("kind", ["link", "tunnel"])
+def test_a_fault_of_an_own_link_names_the_link(red: TenantScope, kind: str) -> None:
+    held = fault(kind, FOREIGN).model_copy(update={"entity": "links/br-a--red1:eth0", "name": ""})
+    (view,) = red.views([held])
+    assert view.reason == "link br-a--red1:eth0 is down or loses packets"
+    assert view.cause.startswith("link:")
+
+
+def test_a_next_hop_that_was_not_probed_is_not_called_silent(red: TenantScope) -> None:
+    (view,) = red.views([fault("next-hop", FOREIGN).model_copy(update={"health": Health.UNKNOWN})])
+    assert view.reason == "host hv2 cannot check the next-hop 198.51.100.1"
 
 
 def test_a_fault_of_an_own_part_keeps_its_sentences(red: TenantScope) -> None:
