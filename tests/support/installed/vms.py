@@ -6,7 +6,7 @@ import re
 
 from tests.support.installed.host import Host
 from tests.support.vms.console import Console
-from tests.support.vms.domain import guest_files
+from tests.support.vms.domain import KERNEL_ARGUMENTS, guest_files
 
 IMAGES = "/var/lib/libvirt/images"
 
@@ -31,7 +31,7 @@ class Vm:
 
     def create(self, options: str) -> None:
         """Run virt-install with these options, and with those that the small image needs."""
-        kernel_args = f"console=ttyS0 quiet no_timer_check name={self.name}"
+        kernel_args = f"{KERNEL_ARGUMENTS} name={self.name}"
         self.host.run(f"""
             virt-install {options} --name {self.name} --virt-type qemu --osinfo debian11 \\
                 --memory 128 --vcpus 1 --import --disk none --graphics none --noautoconsole \\

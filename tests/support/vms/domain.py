@@ -12,6 +12,12 @@ from xml.sax.saxutils import escape, quoteattr
 
 from tests.support.paths import ROOT
 
+KERNEL_ARGUMENTS = "console=ttyS0 quiet no_timer_check cryptomgr.notests mitigations=off"
+"""Without no_timer_check, the kernel panics if a busy machine delays its first timer interrupts.
+
+The last two shorten an emulated boot (Documentation/admin-guide/kernel-parameters.txt in Linux).
+"""
+
 
 @cache
 def guest_files() -> Path:
@@ -60,13 +66,12 @@ def domain(name: str, nics: Sequence[Nic], console: str, more: str = "", domain_
     words = [f"net={nic.mac},{nic.net}" for nic in nics if nic.net]
     # The kernel's command line takes no spaces in a word.
     plain = "".join(c for c in name if c.isascii() and c.isalnum())
-    # Without no_timer_check, the kernel panics if a busy machine delays its first timer interrupts.
     return (
         f"<domain type='{domain_type}'><name>{escape(name)}</name>"
         "<memory unit='MiB'>96</memory><vcpu>1</vcpu>"
         f"<os><type arch='x86_64' machine='pc'>hvm</type><kernel>{guest_files()}/vmlinuz</kernel>"
         f"<initrd>{guest_files()}/initramfs.gz</initrd>"
-        f"<cmdline>{' '.join(('console=ttyS0 quiet no_timer_check', f'name={plain}', *words))}</cmdline></os>"
+        f"<cmdline>{' '.join((KERNEL_ARGUMENTS, f'name={plain}', *words))}</cmdline></os>"
         "<features><acpi/></features><devices><controller type='usb' model='none'/>"
         f"<serial type='unix'><source mode='bind' path='{console}'/></serial>"
         f"<memballoon model='none'/>{''.join(nic.xml() for nic in nics)}{more}</devices></domain>"

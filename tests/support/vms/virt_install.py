@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support.lab.labs import Lab
 from tests.support.vms.console import Console
-from tests.support.vms.domain import guest_files
+from tests.support.vms.domain import KERNEL_ARGUMENTS, guest_files
 from tests.support.vms.hypervisor import Hypervisor
 
 
@@ -27,7 +27,7 @@ def virt_install_in_lab(lab: Lab, host: str, command: str, name: str) -> Console
 
 def _install(run: Callable[..., object], command: str, name: str, tty: str, tty_from_here: Path) -> Console:
     files = guest_files()
-    kernel_args = f"console=ttyS0 quiet no_timer_check name={name}"
+    kernel_args = f"{KERNEL_ARGUMENTS} name={name}"
     boot = f"kernel={files}/vmlinuz,initrd={files}/initramfs.gz,kernel_args='{kernel_args}'"
     with ThreadPoolExecutor(1) as beside:
         console = beside.submit(Console.when_there, tty_from_here)
