@@ -1,4 +1,4 @@
-# Two hypervisors and a third host: what scripts/bench/migration moves a guest in.
+# The migration benchmark moves a VM between two hypervisors, and its peer is on a third host.
 name: moving
 hosts:
   hv1: {address: 192.0.2.1/24, underlay: eth1}
