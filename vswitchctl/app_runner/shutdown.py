@@ -8,6 +8,7 @@ import io
 import logging
 import signal
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -69,6 +70,7 @@ def close_apps(manager: AppManager) -> bool:
     results.append(_attempt(manager.close))
     hub.sleep(0.05)  # This lets the connections send what the apps have queued in `close`.
     _end_threads()
+    _limit_wait_at_exit()
     return all(results)
 
 
@@ -95,6 +97,18 @@ def _end_threads() -> None:
     for thread in _find_objects(greenlet):
         if thread and thread.parent is gevent.get_hub():  # This spares the main thread and native ones.
             hub.kill(thread)
+
+
+def _limit_wait_at_exit() -> None:
+    """Keep Python from waiting forever for a `threading.Thread` that has caught its GreenletExit."""
+    timeout = hub.Timeout(_PATIENCE)
+    atexit.register(timeout.cancel)  # It runs after that wait, and before the functions of the apps.
+
+    def report(failure: sys.UnraisableHookArgs) -> None:
+        if failure.exc_value is not timeout:
+            sys.__unraisablehook__(failure)
+
+    sys.unraisablehook = report
 
 
 def _report_thread_error(failure: threading.ExceptHookArgs) -> None:

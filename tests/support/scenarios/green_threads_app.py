@@ -5,6 +5,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.client import HTTPConnection
 
 import eventlet
@@ -90,7 +91,43 @@ def check_pools_and_links():
     pool.waitall()
     assert results.get() == ("linked", 1)
     assert list(pool.imap(abs, [-1, -2, -3])) == [1, 2, 3]
+    assert list(pool.starmap(pow, [(2, 3)])) == [8]
+    assert pool
     assert eventlet.tpool.execute(abs, -4) == 4
+
+
+def check_an_event_can_be_used_again():
+    event = eventlet.Event()
+    waiting = eventlet.spawn(event.wait)
+    eventlet.sleep(0.01)
+    event.send(7)
+    event.reset()
+    assert waiting.wait() == 7
+    assert eventlet.with_timeout(0.01, event.wait, timeout_value="late") == "late"
+
+
+def check_a_thread_that_catches_everything_does_not_prevent_the_end():
+    def stubborn():
+        while True:
+            with suppress(BaseException):
+                time.sleep(1000)
+
+    threading.Thread(target=stubborn).start()
+
+
+def check_the_web_server_takes_inexact_answers():
+    def site(environ, start_response):
+        start_response(environ["PATH_INFO"][1:] + " Done", [("Content-Length", 4)])
+        yield "text"
+
+    server = eventlet.listen(("127.0.0.1", 0))
+    hub.spawn(eventlet.wsgi.server, server, site, log_output=False)
+    client = HTTPConnection(*server.getsockname())
+    for status, body in ((200, b"text"), (204, b"")):
+        client.request("GET", f"/{status}")
+        response = client.getresponse()
+        assert (response.status, response.read()) == (status, body)
+    client.close()
 
 
 def check_an_own_web_server():

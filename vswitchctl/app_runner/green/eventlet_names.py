@@ -53,6 +53,7 @@ _MODULES: dict[str, dict[str, Any]] = {
         "import_patched": import_module,
         "listen": hub.listen,
         "monkey_patch": monkey_patch,
+        "with_timeout": threads.with_timeout,
     },
     "eventlet.event": {"Event": threads.Event},
     "eventlet.green": {},
@@ -67,7 +68,7 @@ _MODULES: dict[str, dict[str, Any]] = {
         "Queue": gevent.queue.Queue,
     },
     "eventlet.semaphore": _SEMAPHORES,
-    "eventlet.timeout": {"Timeout": threads.Timeout},
+    "eventlet.timeout": {"Timeout": threads.Timeout, "with_timeout": threads.with_timeout},
     "eventlet.tpool": {"execute": _run_in_real_thread},
     "eventlet.wsgi": {"server": sockets.serve_wsgi},
 }

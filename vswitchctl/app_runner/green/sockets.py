@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
@@ -43,8 +43,24 @@ def serve_wsgi(
 
 
 def _answer(site: Site, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
-    """Accept a list of texts as a body, as eventlet does although WSGI demands bytes."""
-    body = site(environ, start_response)
-    if isinstance(body, list):
-        return [part.encode() if isinstance(part, str) else part for part in body]
-    return body
+    """Accept texts in a body, numbers in headers and a body where HTTP has none, as eventlet does."""
+    has_body = True
+
+    def start(status: str, headers: list[tuple[str, object]], exc_info: Any = None) -> Any:
+        nonlocal has_body
+        has_body = not status.startswith(("204", "304"))
+        kept = [(name, str(value)) for name, value in headers if has_body or name.lower() != "content-length"]
+        return start_response(status, kept, exc_info)
+
+    def encode(parts: Iterable[Any]) -> Iterator[bytes]:
+        try:
+            for part in parts:
+                if has_body:
+                    yield part.encode() if isinstance(part, str) else part
+        finally:
+            if hasattr(parts, "close"):
+                parts.close()
+
+    body = site(environ, start)
+    # gevent needs a list to calculate a missing Content-Length.
+    return list(encode(body)) if isinstance(body, list) else encode(body)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import gevent
@@ -81,23 +81,51 @@ class Timeout(gevent.Timeout):  # type: ignore[misc]
         self.start()
 
 
-class Event(gevent.event.AsyncResult):  # type: ignore[misc]
-    """An event that happens once, and gives a value to the threads that wait for it."""
+def with_timeout(seconds: float, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Call a function. If it takes too long, return the keyword `timeout_value`, or else raise Timeout."""
+    exception = False if "timeout_value" in kwargs else None
+    fallback = kwargs.pop("timeout_value", None)
+    with Timeout(seconds, exception):
+        return function(*args, **kwargs)
+    return fallback
 
-    def send(self, result: Any = None) -> None:
-        self.set(result)
+
+class Event:
+    """An event that gives a value to the threads that wait for it, and keeps that value until a reset."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self._result = gevent.event.AsyncResult()
+
+    def ready(self) -> bool:
+        return bool(self._result.ready())
+
+    def send(self, result: Any = None, exc: BaseException | None = None) -> None:
+        if exc is None:
+            self._result.set(result)
+        else:
+            self._result.set_exception(exc)
 
     def send_exception(self, exception: BaseException) -> None:
-        self.set_exception(exception)
+        self.send(exc=exception)
 
     def wait(self, timeout: float | None = None) -> Any:
-        super().wait(timeout)
-        return self.get() if self.ready() else None
+        result = self._result  # The sender may reset the event before this thread wakes up.
+        result.wait(timeout)
+        return result.get() if result.ready() else None
 
 
 class GreenPool(gevent.pool.Pool):  # type: ignore[misc]
     def __init__(self, size: int = 1000) -> None:
         super().__init__(size, GreenThread)
+
+    def __bool__(self) -> bool:
+        return True  # An idle pool of gevent is false.
+
+    def starmap(self, function: Callable[..., Any], iterable: Iterable[Any]) -> Any:
+        return self.imap(lambda args: function(*args), iterable)
 
     spawn_n = gevent.pool.Pool.spawn
     waitall = gevent.pool.Pool.join
