@@ -91,6 +91,8 @@ def full(*values: str) -> object:
         full("h1.cmd('ls', *os.listdir('.'))", "which an earlier step may have changed"),
         full("h1.cmd('sleep 9 &'); h1.cmd('kill', h1.lastPid)", "uses the ID of a process"),
         full("if time.time() < 0: sys.exit()", "uses the time"),
+        full("import datetime; h1.cmd(f'ls >{datetime.datetime.now():%H%M%S}')", "uses a time stamp"),
+        full("import datetime; os.mkdir(datetime.datetime.now().isoformat())", "uses a time stamp"),
         full("os.system('mkdir new')", "runs 'mkdir new' outside its hosts"),
         full("s1.cmd('cp a b')", "runs 'cp a b' outside its hosts"),
         full("open('list', 'w').write('x')", "changes list"),
@@ -144,6 +146,8 @@ def test_the_file_has_the_network_before_the_experiment(step: str, event: str) -
             "time.sleep(5); h1.setIP('10.9.0.1')",
             f"after a pause or another command (h1 at lab.py:{AFTER_START})",
         ),
+        ("h1.cmd('touch run%d' % len(os.listdir()))", "uses the list of the files in ."),
+        ("h1.cmd('ip link set h1-eth0 arp off')", "answers ARP even for hosts that ignore it"),
         ("net.addHost('h3', colour='red')", "the parameter 'colour' (h3)"),
         ("h1.cmd('for m in 1400; do ip link set h1-eth0 mtu $m; done')", "may undo 'for m in 1400"),
     ],
@@ -201,6 +205,33 @@ def test_the_saved_script_runs_nothing_without_a_directory_that_the_lab_would_cr
     done = subprocess.run(["sh", "lab.sh"], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (1, "")
     assert "/out is missing" in done.stderr
+
+
+@pytest.mark.full
+def test_the_saved_script_spares_results_that_have_appeared_since_the_import() -> None:
+    after_start("if not os.path.exists('results'): h1.cmd('echo header >results')")
+    Path("results").write_text("measured")
+    done = subprocess.run(["sh", "lab.sh"], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "/results has appeared" in done.stderr
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "body",
+    [
+        "net.start(); s1.vsctl('del-port s1-eth1'); s1.vsctl('add-port s1 s1-eth1 tag=10')",
+        "s1.intfOpts = lambda port: ' tag=10'; net.start()",
+        "s1.vsctl('set port s1-eth1 tag=10'); net.start()",
+    ],
+)
+def test_vlans_that_the_set_up_does_not_show_are_refused(body: str) -> None:
+    network = """\
+        from mininet.node import OVSBridge
+        net = Mininet(SingleSwitchTopo(2), switch=OVSBridge, controller=None)
+        s1 = net["s1"]
+    """
+    assert "cannot carry over the VLANs of 'ovs-vsctl" in refusal(script(dedent(network) + body))
 
 
 @pytest.mark.full

@@ -163,7 +163,7 @@ def test_the_commands_of_hosts_become_a_shell_script() -> None:
     assert [shlex.split(line) for line in steps.splitlines()] == [
         ["shell", "h1", here],
         ["run", "h1", "echo 'it' >/tmp/early"],
-        ["ovs-vsctl", "wait-until", "controller", "s1", "is_connected=true"],
+        ["await_controller", "s1"],
         ["shell", "h2", here],
         ["spawn", ANY, "h2", here, "setsid", "--", "iperf", "-s"],
         ["run", "h1", f"arp -s 10.0.0.2 {result.interface('h2-eth0')['mac']}"],
@@ -354,7 +354,8 @@ def recorded(*commands: str, switch: Switch | None = None) -> Recording:
     ]
     lines = ("h1 ifconfig h1-eth0 10.0.0.1/8 up", "h2 ifconfig h2-eth0 10.0.0.2/8 up", *commands)
     switches = {"s1": switch or Switch("1", "", "controller", "")}
-    return Recording(["h1", "h2"], switches, links, [Step(*line.split(" ", 1)) for line in lines])
+    steps = [Step(*line.split(" ", 1), is_after_start="ovs-vsctl" in line) for line in lines]
+    return Recording(["h1", "h2"], switches, links, steps)
 
 
 def addressing(set_up: SetUp) -> tuple[list[str], dict[str, str]]:
@@ -404,6 +405,11 @@ def test_commands_that_address_a_host_are_carried_over(
         "ip addr add 10.5.0.1/24 dev h1-eth0.100",
         "ip route add 11.0.0.0/8 via 10.0.0.9 table 2",
         "echo 'unclosed",
+        "echo 1> /proc/sys/net/ipv4/ip_forward",
+        "route add 11.0.0.0/8 gw 10.0.0.9",
+        "route add -net 11.0.0.0 gw 10.0.0.9",
+        "ip route add 11.0.0.0/8 via 10.0.0.9 h1-eth0",
+        "ip addr add 10.5.0.1/24 h1-eth0",
     ],
 )
 def test_another_command_is_listed_and_changes_nothing(command: str) -> None:

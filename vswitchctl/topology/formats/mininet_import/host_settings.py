@@ -58,7 +58,7 @@ class Settings:
                 self._ip(options, family)
             case ["ip", *options]:
                 self._ip(options, "")
-            case ["route", *options]:
+            case ["route", *options] if _is_valid_for_route(options):
                 self._route([word for word in options if word not in ("-net", "-host", "dev")])
             case ["vconfig", "add", parent, tag]:
                 self._add_vlan(parent, f"{parent}.{tag}", tag)
@@ -145,6 +145,9 @@ class Settings:
                 del self.routes[target]
 
     def _ip(self, options: list[str], family: str) -> None:
+        needs_dev = options[:1] not in (["l"], ["link"]) and "flush" not in options
+        if needs_dev and self.devices.keys() & options and "dev" not in options:
+            raise ValueError(options)  # ip(8) refuses it.
         match [word for word in options if word != "dev"]:
             case ["a" | "addr" | "address", verb, *rest, device] if device in self.devices:
                 self._ip_address(self.devices[device], [verb, *rest], family)
@@ -270,6 +273,12 @@ class Settings:
                 self._ip_route(["del", *("via" if word == "gw" else word for word in rest)])
             case _:
                 raise ValueError(words)
+
+
+def _is_valid_for_route(options: list[str]) -> bool:
+    """Check that a network has both -net and a mask, and a host neither, as route(8) demands."""
+    has_mask = any(word == "netmask" or "/" in word for word in options)
+    return "default" in options or has_mask == ("-net" in options)
 
 
 def _destination(target: str, via: str = "") -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,7 @@ class Journal:
     def __init__(self, on_experiment: Callable[[], None]) -> None:
         self._on_experiment = on_experiment
         self._environment = dict(os.environ)
+        self._directory = f"{Path.cwd()}/"
         self.recording = Recording()
         self.started = False
         self.is_in_use = False
@@ -34,6 +36,8 @@ class Journal:
         self.last_unknown: Step | None = None
         self.missing_program = ""
         """The program that the script has looked for in vain, if it has done nothing since."""
+        self.time_stamps = {time.strftime("%Y-%m-%d"), str(int(time.time()))[:7]}
+        """Texts that show the time of the import. Under Mininet, each run would get a new name from it."""
 
     def add(self, action: Action, text: str = "", node: str = "", process: int = 0) -> Step:
         if len(self.recording.steps) >= MAX_STEPS:
@@ -50,11 +54,17 @@ class Journal:
             self.is_in_use |= self.started
         if str(NO_PID) in text:
             step.doubt = "uses the ID of a process"
+        if self._has_time_stamp(text):
+            step.doubt = "uses a time stamp"
         if threading.current_thread() is not threading.main_thread():
             step.doubt = "works in several threads"
         self.missing_program = ""
         self.recording.steps.append(step)
         return step
+
+    def _has_time_stamp(self, text: str) -> bool:
+        own_part = text.replace(self._directory, "")
+        return any(stamp in own_part for stamp in self.time_stamps)
 
     def unknown(self, event: str) -> None:
         """Record that the script may go on differently under Mininet."""

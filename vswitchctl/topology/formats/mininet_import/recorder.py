@@ -28,6 +28,18 @@ def _returning(value: object) -> Any:
     return staticmethod(lambda *_, **__: value)
 
 
+def _run_own_options(switch: Any) -> None:
+    """Record what a script's class of switches adds to the command in `OVSSwitch.start`."""
+    base = mininet("node").OVSSwitch
+    if not isinstance(switch, base):
+        return
+    if switch.bridgeOpts() != base.bridgeOpts(switch):
+        switch.vsctl("set bridge", switch, switch.bridgeOpts().removeprefix(base.bridgeOpts(switch)))
+    for interface in switch.intfList():
+        if switch.ports[interface] and switch.intfOpts(interface) != base.intfOpts(switch, interface):
+            switch.vsctl("add-port", switch, interface, switch.intfOpts(interface))
+
+
 class Recorder:
     def __init__(
         self, journal: Journal, on_start: Callable[[], None], on_stop: Callable[[Stop], None]
@@ -137,6 +149,7 @@ class Recorder:
             self.controllers[switch] = list(controllers)
             self.attached.update(interface for interface in switch.intfList() if not interface.IP())
             self._mark_started()
+            _run_own_options(switch)
 
         def attach(switch: Any, interface: Any) -> None:
             self._extend(f"attaches {interface}")

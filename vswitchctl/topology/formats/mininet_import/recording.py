@@ -128,6 +128,8 @@ class Recording:
     shells: dict[str, Context] = field(default_factory=dict)
     directories: list[str] = field(default_factory=list)
     """The directories that the script has found, and that it might have created otherwise."""
+    checked_files: dict[str, bool] = field(default_factory=dict)
+    """Maps each path on which the script's steps may depend to whether it existed."""
     stop: Stop = field(default_factory=Stop)
     omitted: dict[str, list[str]] = field(default_factory=dict)
     """Maps each thing that cannot be carried over to the nodes or links that have it."""

@@ -29,6 +29,10 @@ class Replay:
     """What the script stops at its end. Mininet stops the jobs of its shells, but no process of `popen`."""
 
     @property
+    def may_change_files(self) -> bool:
+        return any(map(_may_change_files, self.saved))
+
+    @property
     def has_background_work(self) -> bool:
         return any(
             step.action != Action.RUN or re.search(r"(?<![&>])&(?![&>])", step.text)

@@ -19,7 +19,8 @@ from vswitchctl.topology.formats.mininet_import.recording import Action, Step
 
 _WRITE_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
 _DEVICES: Final = (os.devnull, "/dev/stdout", "/dev/stderr", "/dev/tty", "/dev/urandom")
-_READING: Final = ("access", "listdir", "lstat", "readlink", "scandir", "stat")
+_READING: Final = ("access", "lstat", "readlink", "stat")
+_LISTING: Final = ("listdir", "scandir")
 _CHANGING: Final = (
     "chmod", "chown", "lchown", "link", "mkfifo", "mknod", "remove", "removexattr", "rename", "replace",
     "rmdir", "setxattr", "symlink", "truncate", "unlink", "utime",
@@ -53,6 +54,7 @@ class ScratchFiles:
         vars(os).update(open=self._open_descriptor, mkdir=self._make_directory)
         vars(os).update(chdir=self._change_directory, getcwd=self._current_directory)
         vars(os).update({name: self._reading(_real_os[name]) for name in _READING})
+        vars(os).update({name: self._listing(_real_os[name]) for name in _LISTING})
         vars(os).update(dict.fromkeys(_CHANGING, self._skip_change))
         vars(shutil).update(rmtree=self._skip_change)
         sys.addaudithook(self._refuse_other_writes)
@@ -104,6 +106,15 @@ class ScratchFiles:
     def _reading(self, read: Callable[..., object]) -> Callable[..., object]:
         return lambda path=".", *arguments, **options: read(self._to_read(path), *arguments, **options)
 
+    def _listing(self, read: Callable[..., object]) -> Callable[..., object]:
+        def list_files(path: Any = ".") -> object:
+            located = self._to_read(path)
+            if not call_sites.is_housekeeping():
+                self._journal.invent(f"the list of the files in {path}, which can change")
+            return read(located)
+
+        return list_files
+
     def _to_read(self, file: Any) -> Any:
         if isinstance(file, int) or not file:
             return file
@@ -112,7 +123,14 @@ class ScratchFiles:
         self._remember_directory(file)
         if self._journal.are_files_stale:
             self._journal.invent(f"{os.fsdecode(file)}, which an earlier step may have changed")
+        else:
+            self._remember_check(_absolute(file))
         return self._locate(file)
+
+    def _remember_check(self, path: str) -> None:
+        is_program = str(PurePath(path).parent) in os.get_exec_path()
+        if path not in self._diverted and not is_program and call_sites.is_result_used():
+            self._journal.recording.checked_files[path] = _exists(path)
 
     def _remember_directory(self, file: Any) -> None:
         path = _absolute(file)

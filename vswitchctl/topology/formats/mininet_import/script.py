@@ -52,6 +52,7 @@ class Run:
         self._sleeps = 0
         self._seconds_slept = 0.0
         self._read_line = input
+        self._strftime = time.strftime
         self._uses_options = False
 
     def main(self) -> NoReturn:
@@ -117,6 +118,7 @@ class Run:
         time.time = self._clock(time.time)
         time.monotonic = self._clock(time.monotonic)
         time.perf_counter = self._clock(time.perf_counter)
+        vars(time).update(strftime=self._format_time)  # The module datetime also calls it.
         builtins.input = self._input
         self._recorder.install(Shells(self._journal, self._files, self._recorder.carries_packets))
         self._files.install()
@@ -160,6 +162,12 @@ class Run:
             return read() + self._seconds_slept
 
         return read_with_pauses
+
+    def _format_time(self, *arguments: Any) -> str:
+        text = self._strftime(*arguments)
+        if text and not call_sites.is_housekeeping() and call_sites.is_result_used():
+            self._journal.time_stamps.add(text)
+        return text
 
     def _sleep(self, seconds: Any) -> None:
         self._journal.add(Action.PAUSE, str(float(seconds)))

@@ -29,6 +29,7 @@ _OWN_FORWARDING: Final = re.compile(
 )
 _PLAIN_FLOW: Final = re.compile(r"[^;&]*actions?=(set_queue:\d+,)?normal\W*", re.IGNORECASE)
 _FILTER: Final = re.compile(r"\b(drop|reject|blackhole|prohibit|unreachable)\b", re.IGNORECASE)
+_IGNORES_ARP: Final = re.compile(r"\barp_ignore\b|\barp\s+off\b|\s-arp\b|\barptables\b")
 
 _LOST_STATUS: Final = "may use the status of a command that became a setting"
 
@@ -67,6 +68,7 @@ class SetUp:
         self.experiment: list[Step] = []
         """The steps after the set-up. The first one says what has ended it."""
         self._follow_steps()
+        self._refuse_late_vlans()
         self._keep_ipv6_unrouted()
 
     def device(self, port: Port) -> Device:
@@ -102,6 +104,19 @@ class SetUp:
                 self._keep(replace(step, text=rest))
             elif not step.is_by_mininet:
                 without_status.add(step.node)
+
+    def _refuse_late_vlans(self) -> None:
+        """Refuse VLANs that precede every measurement, as when a port is removed and added with a tag."""
+        for step in self.experiment:
+            if step.action == Action.MEASURE:
+                return
+            if step.action in COMMANDS:
+                self._refuse_vlans(step, step.text)
+
+    def _refuse_vlans(self, step: Step, line: str) -> None:
+        can_tag = step.node in self.hosts and not self.hosts[step.node].declares_vlans
+        if _SWITCH_VLAN.search(line) or (_LINUX_VLAN.search(line) and not can_tag):
+            raise vlan_refusal(step.place, f"the VLANs of '{line.strip()}'")
 
     def _keep(self, step: Step) -> None:
         self.remaining.append(step)
@@ -150,6 +165,8 @@ class SetUp:
         return rest.strip() if taken else step.text
 
     def _take(self, step: Step, words: list[str]) -> bool:
+        if words[:1] == ["ovs-vsctl"] and not step.is_after_start:
+            return False  # It fails under Mininet, which has not created the bridges yet.
         host = self.hosts.get(step.node)
         if self._set_switch(words) or (host is None and self._set_switch_port(words)):
             if self._is_in_use:
@@ -210,9 +227,11 @@ class SetUp:
 
     def _check_command(self, step: Step, line: str) -> None:
         """Handle a command that the file lacks, although it may decide which hosts reach each other."""
-        can_tag = step.node in self.hosts and not self.hosts[step.node].declares_vlans
-        if _SWITCH_VLAN.search(line) or (_LINUX_VLAN.search(line) and not can_tag):
-            raise vlan_refusal(step.place, f"the VLANs of '{line.strip()}'")
+        self._refuse_vlans(step, line)
+        if _IGNORES_ARP.search(line):
+            self._recording.remark(
+                "a managed bridge answers ARP even for hosts that ignore it, unlike a controller's", step.node
+            )
         if _FILTER.search(line):
             self._recording.remark(
                 "the file lacks the script's packet filters, so traffic can pass until their commands run",

@@ -90,6 +90,13 @@ await() {
     unset "_processes[$1]"
 }
 
+await_controller() {
+    local connected
+    connected=$(ovs-vsctl get controller "$1" is_connected) || return
+    [[ $connected == true ]] || echo "$0: waiting for the controller of $1" >&2
+    ovs-vsctl wait-until controller "$1" is_connected=true
+}
+
 # peer HOST DEVICE prints the name of the device at the bridge's end of a link.
 peer() {
     local index

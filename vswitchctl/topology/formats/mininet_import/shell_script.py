@@ -43,10 +43,12 @@ def write_script(
     lines = [FUNCTIONS, *_variable_checks(replay.saved)]
     for directory in dict.fromkeys(recording.directories):
         lines.append(f"[[ -d {shlex.quote(directory)} ]] || fail {shlex.quote(f'{directory} is missing')}")
+    if replay.may_change_files:
+        lines += _file_checks(recording)
     lines += qdiscs
     lines += _lines(early, names, unstarted)
     if late:
-        lines += (f"ovs-vsctl wait-until controller {bridge} is_connected=true" for bridge in controlled)
+        lines += (f"await_controller {bridge}" for bridge in controlled)
     lines += _lines(late, names, unstarted)
     if commands(replay.commented):
         reason = f"The rest may depend on a step that this file cannot repeat: {replay.reason}."
@@ -54,6 +56,15 @@ def write_script(
         lines += (f"# {line}" for line in rest.splitlines())
     lines.append(f"leave {replay.ends}")
     return "\n".join(lines) + "\n"
+
+
+def _file_checks(recording: Recording) -> Iterator[str]:
+    """Insist on the state from which the script has chosen its steps, such as a free name for its results."""
+    for path, existed in recording.checked_files.items():
+        test = "-e" if existed else "! -e"
+        change = "disappeared" if existed else "appeared"
+        problem = f"the lab needs a new import because {path} has {change}"
+        yield f"[[ {test} {shlex.quote(path)} ]] || fail {shlex.quote(problem)}"
 
 
 def _variable_checks(steps: list[Step]) -> Iterator[str]:

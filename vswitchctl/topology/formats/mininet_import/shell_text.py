@@ -57,7 +57,9 @@ def split(line: str) -> list[Part]:
 
 
 def _words(text: str) -> list[str]:
-    lexer = shlex.shlex(_DISCARDED_OUTPUT.sub(" ", text), posix=True, punctuation_chars=True)
+    text = _DISCARDED_OUTPUT.sub(" ", text)
+    text = re.sub(r"\s\d>", " >", text)  # In 'echo 1>file', the digit belongs to the redirection.
+    lexer = shlex.shlex(text, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
     try:
         words = list(lexer)
