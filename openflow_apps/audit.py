@@ -35,7 +35,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, copy_spec, learn, load, move, resubmit
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.audit_key import DENIAL, INBOUND, INTERFACE, KEY, MAX_ENTRIES, PORT, REPLY, Denial
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, RULE_BITS, cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
@@ -224,16 +224,12 @@ def _shared_flows(owner: Owner) -> Iterator[Entry]:
 
 
 @dataclass(frozen=True)
-class Audit:
+class Audit(BuiltFromParts):
     """The app that compiles audit mode. It adds no flows to a bridge without audited interfaces."""
 
     name: str = "audit"
     tables: tuple[Table, ...] = (AUDIT_KEY, AUDIT_LEARNING, AUDIT_RECORD)
     reads: tuple[str, ...] = ("owner", "ports")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of all audited interfaces of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each audited port, so that only changed ports are compiled again."""

@@ -13,12 +13,12 @@ from ipaddress import ip_network
 
 from openflow_apps.acl.directions import ALLOWED, ENDED_MARK, FROM, RELATED, TRACKED
 from openflow_apps.acl.rules import EST, FAMILIES, IPS, NEW, REL, RPL, service_matches
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, load, move, resubmit
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import (
@@ -151,15 +151,12 @@ def _port_part(port: SwitchPort) -> Part:
 
 
 @dataclass(frozen=True)
-class DnsRules:
+class DnsRules(BuiltFromParts):
     """The app for rules with the peer `dns`. It adds no flows to a bridge without such rules."""
 
     name: str = "dns_rules"
     tables: tuple[Table, ...] = (DNS_CONNECTION, DNS_RULES, DNS_LEARNED)
     reads: tuple[str, ...] = ("owner", "ports", "acl_sets", "features")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         closed_prefixes = switch.features.get("dns_rules")

@@ -15,12 +15,12 @@ from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from vswitchctl.model.document.nat import MAX_PROBING_BRIDGES
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import in_port, load, move, output, set_field
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
@@ -220,16 +220,12 @@ def _prober_flows(
 
 
 @dataclass(frozen=True)
-class HealthChecks:
+class HealthChecks(BuiltFromParts):
     """The app for the health checks of port forwards. It has no flows in a topology without `check`."""
 
     name: str = "health-checks"
     tables: tuple[Table, ...] = (CHECK_FROM, CHECK_TO)
     reads: tuple[str, ...] = ("features",)
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield a group of flows for each probe namespace, each network and each target."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from openflow_apps.switching.ports import table_after_classify
 from openflow_apps.tunnels import drop_forged_packets
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.switch import Switch, SwitchNetwork, SwitchPort
 from vswitchctl.model.switch_mirrors import MirroredPort, MirroredSender, MirrorTarget, SwitchMirror
@@ -30,7 +30,7 @@ from vswitchctl.pipeline.actions import (
     set_queue,
     set_vlan,
 )
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
@@ -162,16 +162,12 @@ def _flood_flows(owner: Owner, sensor: int, tag: int) -> Iterator[Flow]:
 
 
 @dataclass(frozen=True)
-class Mirrors:
+class Mirrors(BuiltFromParts):
     """The app for mirrors. It has no flows in a topology without mirrors."""
 
     name: str = "mirrors"
     tables: tuple[Table, ...] = MIRROR_TABLES
     reads: tuple[str, ...] = ("owner", "features", "ports", "networks", "tunnel_guard")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield a group of flows for each sensor, mirrored port and mirrored sender."""

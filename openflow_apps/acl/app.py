@@ -27,7 +27,7 @@ from openflow_apps.conntrack.transferred_connections import renewing
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, Switch
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import DEFAULT_DENY_RULES, cookie
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
@@ -96,16 +96,12 @@ def _deferred_drop_flows(owner: Owner) -> Iterator[Flow]:
 
 
 @dataclass(frozen=True)
-class Acl:
+class Acl(BuiltFromParts):
     """The app that compiles ACL rules. It adds no flows to a bridge without ACLs."""
 
     name: str = "acl"
     tables: tuple[Table, ...] = (ACL_FROM, ACL_TO)
     reads: tuple[str, ...] = ("owner", "acl_sets", "carried")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of all ACL rules of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each rule, so that only changed rules are compiled again."""

@@ -17,7 +17,7 @@ from openflow_apps.icmp_arp_tcp_replies import reject
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, LocalLink, PortAcl, Switch, SwitchPort
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import TemplateSet, flow
 from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in
@@ -86,7 +86,7 @@ def _shared_flows(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bo
 
 
 @dataclass(frozen=True)
-class Conntrack:
+class Conntrack(BuiltFromParts):
     """The app that tracks connections for the ACL rules. It adds no flows for a port without ACLs."""
 
     name: str = "conntrack"
@@ -101,10 +101,6 @@ class Conntrack:
             Opcode.ASKED: recovered_connections.probe_client,
         }
     )
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of one bridge that send packets through conntrack or commit connections."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the conntrack flows in groups, so that only changed ports are compiled again."""

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from openflow_apps.dhcp.outdated_leases import renewal_flows
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, Switch, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, apart, load, resubmit, set_field
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import MESH, NETWORK, OUT_PORT
@@ -236,16 +236,12 @@ def _checks_addresses(switch: Switch) -> bool:
 
 
 @dataclass(frozen=True)
-class Dhcp:
+class Dhcp(BuiltFromParts):
     """The app that compiles the flows for DHCP and DNS traffic. It has no OpenFlow tables of its own."""
 
     name: str = "dhcp"
     tables: tuple[Table, ...] = ()
     reads: tuple[str, ...] = ("owner", "ports", "services")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the DHCP flows in groups, so that only changed services and ports are compiled again."""

@@ -7,24 +7,19 @@ from dataclasses import dataclass
 
 from openflow_apps.lan.gateway import lan_flows
 from openflow_apps.lan.vlan_probe import probe_flows
-from vswitchctl.model.flow import Entry
 from vswitchctl.model.switch import Switch
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.tables import LAN_FROM, LAN_TO, Table
 
 
 @dataclass(frozen=True)
-class Lan:
+class Lan(BuiltFromParts):
     """The LAN app. It has no flows on a bridge that is not connected to a physical LAN."""
 
     name: str = "lan"
     tables: tuple[Table, ...] = (LAN_FROM, LAN_TO)
     reads: tuple[str, ...] = ("ports", "lan_gateways", "lan_watches")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the LAN flows in groups that can be recompiled separately.

@@ -51,7 +51,7 @@ from vswitchctl.model.document.nat import (
     Helper,
     Range,
 )
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
@@ -62,7 +62,7 @@ from vswitchctl.pipeline.actions import (
     set_field,
     translate_as_before,
 )
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.punt import Answer, Opcode
@@ -431,7 +431,7 @@ def _router_flows(switch: Switch) -> Iterator[Flow]:
 
 
 @dataclass(frozen=True)
-class Nat:
+class Nat(BuiltFromParts):
     """The app that compiles the flows for source NAT, floating IPs and port forwards."""
 
     name: str = "nat"
@@ -469,9 +469,6 @@ class Nat:
             )
             yield Part(name="", inputs=(reduced,), make=_router_flows)
             yield from declared_neighbour_parts(switch)
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        return flows_of_parts(self.parts(switch))
 
 
 APP = Nat()

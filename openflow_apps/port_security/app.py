@@ -15,7 +15,7 @@ from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
 from vswitchctl.pipeline.fields import (
@@ -368,16 +368,12 @@ def _port_part(port: SwitchPort) -> Part:
 
 
 @dataclass(frozen=True)
-class PortSecurityApp:
+class PortSecurityApp(BuiltFromParts):
     """The port security app. It adds no flows for a port without port security."""
 
     name: str = "port-security"
     tables: tuple[Table, ...] = (PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS)
     reads: tuple[str, ...] = ("owner", "ports")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows that allow each port's own source addresses and drop all other sources."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the port security flows in groups, so that only changed ports are compiled again."""

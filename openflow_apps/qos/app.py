@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.qos import packet_in_shares, storm_control
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import Action, set_field, set_queue
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import (
@@ -165,7 +165,7 @@ def _used_slots(
 
 
 @dataclass(frozen=True)
-class Qos:
+class Qos(BuiltFromParts):
     """The app for rate limits, storm control, DSCP marking and each tenant's packet-in limit."""
 
     name: str = "qos"
@@ -179,10 +179,6 @@ class Qos:
         PUNT,
     )
     reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the QoS flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Split the QoS flows into separately cached sets, so that unchanged ports are not recompiled."""

@@ -21,7 +21,7 @@ from openflow_apps.routing.next_hop import address_words, learn_and_reply_templa
 from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
 from vswitchctl.model.document.acl import ND_TYPES
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, NextHopProbe, RoutedNetwork, Switch, SwitchRouter
 from vswitchctl.pipeline import fields as f
@@ -34,7 +34,7 @@ from vswitchctl.pipeline.actions import (
     move,
     set_field,
 )
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.ip import ETHERNET, version_of
@@ -372,7 +372,7 @@ def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 
 @dataclass(frozen=True)
-class Routing:
+class Routing(BuiltFromParts):
     """The routing app.
 
     A router needs one flow for each address that it can reach. A bridge without routers needs only one flow.
@@ -397,10 +397,6 @@ class Routing:
             Opcode.TOO_LARGE: too_large,
         }
     )
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows of all routers on one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield separately cached sets of flows, so that adding a VM does not recompile its router."""

@@ -17,7 +17,7 @@ from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownAddress, Switch
 from vswitchctl.pipeline.actions import Action, in_port, load, move, set_field
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
 from vswitchctl.pipeline.fields import (
@@ -177,16 +177,12 @@ def _shared_flows(owner: Owner, has_endpoints: bool, versions: frozenset[int]) -
 
 
 @dataclass(frozen=True)
-class ArpNd:
+class ArpNd(BuiltFromParts):
     """The app for ARP and ND suppression. It handles fixed IP addresses, but not virtual IPs."""
 
     name: str = "arp-nd"
     tables: tuple[Table, ...] = (ARP_ND, ND_ANSWER)
     reads: tuple[str, ...] = ("owner", "ports", "addresses")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the ARP and ND suppression flows of one bridge. A bridge without endpoints needs no flows."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the ARP and ND flows in groups, so that only changed addresses are compiled again."""

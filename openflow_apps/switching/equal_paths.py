@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from openflow_apps.switching import l2, learning
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import RemoteMacs, Switch
 from vswitchctl.pipeline.actions import group, load, resubmit
-from vswitchctl.pipeline.app import Part, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_TYPE, ETH_TYPE_IPV4, ETH_TYPE_IPV6, IP_FRAG
@@ -52,16 +52,12 @@ _UNDECLARED_SENDER = Template(
 
 
 @dataclass(frozen=True)
-class EqualPaths:
+class EqualPaths(BuiltFromParts):
     """The app for paths of equal cost. It adds no flow to a bridge that has one path to every endpoint."""
 
     name: str = "equal_paths"
     tables: tuple[Table, ...] = ()
     reads: tuple[str, ...] = ("owner", "networks", "path_groups")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows that use the groups of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the flows for the endpoints of each other bridge, and the flows for the exceptions."""

@@ -27,7 +27,7 @@ from vswitchctl.pipeline.actions import (
     load,
     resubmit,
 )
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import MatchValue, Template, TemplateSet, Var, flow
 from vswitchctl.pipeline.fields import (
@@ -269,7 +269,7 @@ def send_to_ports(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[Pack
 
 
 @dataclass(frozen=True)
-class L2:
+class L2(BuiltFromParts):
     """The layer 2 switching app. It floods unknown unicast only in networks that use MAC learning."""
 
     name: str = "l2"
@@ -284,10 +284,6 @@ class L2:
         "underlay",
         "bond",
     )
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the switching flows of one bridge."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each port, network and MAC address.

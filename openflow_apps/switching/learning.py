@@ -13,11 +13,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from vswitchctl import frames
-from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownMac, Membership, Switch, SwitchPort
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
-from vswitchctl.pipeline.app import Part, Parts, flows_of_parts
+from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, GROUP_BIT, IN_PORT
@@ -94,16 +94,12 @@ def announcement(mac: int, tag: int, port: int) -> PacketOut:
 
 
 @dataclass(frozen=True)
-class Learning:
+class Learning(BuiltFromParts):
     """The MAC learning app. It never overrides a MAC address that the topology assigns to a port."""
 
     name: str = "learning"
     tables: tuple[Table, ...] = (L2_LEARNING, L2_LEARNED)
     reads: tuple[str, ...] = ("owner", "macs", "networks", "ports")
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Yield the flows with learn actions. The switch itself adds the learned flows."""
-        return flows_of_parts(self.parts(switch))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the MAC learning flows in sets that are cached separately.

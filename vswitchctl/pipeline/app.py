@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from importlib.metadata import entry_points
 from typing import Any, NamedTuple, Protocol, runtime_checkable
@@ -82,10 +83,16 @@ def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
             yield group
 
 
-def flows_of_parts(parts: Iterable[Part | Parts]) -> Iterator[Entry]:
-    """Yield the flows of all parts, without caching them."""
-    for part in single(parts):
-        yield from part.make(*part.inputs)
+class BuiltFromParts(ABC):
+    """The base class of the built-in apps that implement `PartedApp`."""
+
+    @abstractmethod
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]: ...
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Yield the flows of all parts of one bridge, without caching them."""
+        for part in single(self.parts(switch)):
+            yield from part.make(*part.inputs)
 
 
 @runtime_checkable

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_model, model_validator
+from pydantic import BeforeValidator, StrictBool, create_model, model_validator
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
@@ -13,6 +13,7 @@ from vswitchctl.model.document.dns_names import DnsName
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
 from vswitchctl.model.document.value_types import (
+    ClosedModel,
     EndText,
     Entity,
     names_joined_vm,
@@ -139,13 +140,11 @@ Port = Annotated[int | str, BeforeValidator(_parse_port)]
 Protocol = Annotated[int | str, BeforeValidator(_parse_protocol)]
 
 
-class Peer(BaseModel):
+class Peer(ClosedModel):
     """A peer is the other side of the traffic that an ACL rule matches.
 
     Set at most one key. Default: any peer.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     cidr: Cidr | None = key(
         None,
@@ -229,14 +228,12 @@ The value equals a tenant's packet-in rate limit, because each log line needs on
 """
 
 
-class Log(BaseModel):
+class Log(ClosedModel):
     """The logging settings of an ACL rule.
 
     The daemon logs each packet that the rule matches. For an allowed connection, the daemon logs only the
     packets that open the connection.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     rate: Annotated[int, Quantity("a log rate", "lines per second")] = key(
         10,
@@ -249,15 +246,13 @@ class Log(BaseModel):
 AnyLog = Annotated[Log | None, BeforeValidator(_expand_log)]
 
 
-class RuleBase(BaseModel):
+class RuleBase(ClosedModel):
     """An ACL rule.
 
     The first rule that matches a packet determines whether the packet is allowed. A rule with `direction: in`
     matches packets that go to the interface that has the ACL. A rule with `direction: out` matches packets
     that come from the interface that has the ACL.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     description: str = key("", description="A free-text comment, which does not affect the network.")
     direction: Annotated[Literal["in", "out"], ANY_CASE] = key(

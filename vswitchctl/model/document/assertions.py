@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, StrictBool, create_model, model_validator
+from pydantic import BeforeValidator, StrictBool, create_model, model_validator
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.acl import PORT_PROTOCOLS, PROTOCOLS, Cidr, Port, Protocol, expand_peer
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ONE_OR_MANY
+from vswitchctl.model.document.value_types import ClosedModel
 
 AssertionKind = Literal["never", "always"]
 ASSERTION_KINDS: Final[tuple[AssertionKind, ...]] = ("never", "always")
@@ -19,13 +20,11 @@ ASSERTION_KINDS: Final[tuple[AssertionKind, ...]] = ("never", "always")
 SINCE: Final = "0.9.0"
 
 
-class Selector(BaseModel):
+class Selector(ClosedModel):
     """The senders or the receivers of an assertion.
 
     Set one key. You can also write a plain subnet, 'outside' or 'any'.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     cidr: Cidr | None = key(
         None,
@@ -101,10 +100,8 @@ def _expand_selector(value: Any) -> Any:
     return expand_peer(value)
 
 
-class Service(BaseModel):
+class Service(ClosedModel):
     """A protocol, and optionally some of its ports."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     protocol: Protocol = key(
         "any",

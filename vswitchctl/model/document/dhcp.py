@@ -7,9 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import (
     AfterValidator,
-    BaseModel,
     BeforeValidator,
-    ConfigDict,
     Field,
     StrictBool,
     StringConstraints,
@@ -27,6 +25,7 @@ from vswitchctl.model.document.dns_records import (
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.lease_time import LeaseTime
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
+from vswitchctl.model.document.value_types import ClosedModel
 
 MAX_OPTIONS: Final = 64
 """The maximum number of custom DHCP options for a network or an interface."""
@@ -112,10 +111,8 @@ Options = Annotated[
 Domain = Annotated[str, StringConstraints(min_length=1, max_length=190), BeforeValidator(_parse_domain)]
 
 
-class DhcpRoute(BaseModel):
+class DhcpRoute(ClosedModel):
     """A static route that the DHCP server sends to clients (RFC 3442)."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     to: Annotated[str, AfterValidator(route_target), AfterValidator(_require_ipv4)] = key(
         schema=patterns.ROUTE_TARGET,
@@ -128,13 +125,11 @@ class DhcpRoute(BaseModel):
     )
 
 
-class ClientDhcp(BaseModel):
+class ClientDhcp(ClosedModel):
     """Additional DHCP settings for one interface or port group.
 
     These settings override the DHCP settings of the network.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     boot_file: PlainText | None = key(
         None, description="The file name or URL that PXE clients boot from. Default: none."

@@ -6,14 +6,14 @@ import re
 from ipaddress import AddressValueError, IPv4Address, summarize_address_range
 from typing import Annotated, Literal, NamedTuple
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
+from pydantic import AfterValidator, BeforeValidator
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import address_range, bounds
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
-from vswitchctl.model.document.value_types import names_joined_vm
+from vswitchctl.model.document.value_types import ClosedModel, names_joined_vm
 from vswitchctl.runtime.memo import function_cache
 
 MAX_POOL = 256
@@ -82,14 +82,12 @@ Pool = Annotated[str, AfterValidator(_parse_pool)]
 Ports = Annotated[str, BeforeValidator(_parse_ports)]
 
 
-class Forward(BaseModel):
+class Forward(ClosedModel):
     """A port forward.
 
     The router accepts connections on an outside address and port, and forwards them to an interface. If you
     list several interfaces, the router distributes the connections among them.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     port: Ports = key(
         schema=patterns.PORT,

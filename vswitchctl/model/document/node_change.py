@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
 from vswitchctl.model.document.spellings import ONE_OR_MANY
+from vswitchctl.model.document.value_types import ClosedModel
 from vswitchctl.model.topology import (
     EndpointNode,
     HostPort,
@@ -19,10 +20,8 @@ from vswitchctl.model.topology import (
 )
 
 
-class NodeDocument(BaseModel):
+class NodeDocument(ClosedModel):
     """The definition of one namespace or VM and its links, in the syntax of the topology file."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     node: Annotated[Namespace | Tun | HostPort | Vm, Field(discriminator="kind")]
     links: Annotated[tuple[Link, ...], ONE_OR_MANY] | None = Field(

@@ -9,7 +9,6 @@ from pydantic import (
     AfterValidator,
     BaseModel,
     BeforeValidator,
-    ConfigDict,
     Discriminator,
     Field,
     StrictBool,
@@ -31,6 +30,7 @@ from vswitchctl.model.document.spellings import (
 from vswitchctl.model.document.value_types import (
     LEARN_LIMIT,
     Address,
+    ClosedModel,
     DomainName,
     EndpointText,
     Entity,
@@ -355,13 +355,11 @@ SEPARATE = "separate"
 """`lan: separate` declares that an uplink is the only uplink on its physical LAN."""
 
 
-class Bond(BaseModel):
+class Bond(ClosedModel):
     """The settings of a bond, which combines several devices into one uplink.
 
     See "Bonding Configuration" in ovs-vswitchd.conf.db(5).
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     mode: Literal["active-backup", "balance-slb", "balance-tcp"] = key(
         "active-backup",

@@ -9,9 +9,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import (
-    BaseModel,
     BeforeValidator,
-    ConfigDict,
     create_model,
     model_validator,
 )
@@ -21,6 +19,7 @@ from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.spellings import whole
 from vswitchctl.model.document.value_types import (
+    ClosedModel,
     Entity,
 )
 
@@ -182,14 +181,12 @@ PacketRate = Annotated[int, BeforeValidator(_parse_packet_rate)]
 Dscp = Annotated[int | str, BeforeValidator(_parse_dscp)]
 
 
-class BothWays(BaseModel):
+class BothWays(ClosedModel):
     """You can set one limit for inbound traffic and another for outbound traffic.
 
     The `in` key limits the traffic that the interface receives. The `out` key limits the traffic that the
     interface sends.
     """
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     @model_validator(mode="after")
     def _require_a_direction(self) -> BothWays:
@@ -249,10 +246,8 @@ Bursts = Annotated[BurstBothWays, _both_directions_validator(_parse_burst)]
 PacketRates = Annotated[PacketsBothWays, _both_directions_validator(_parse_packet_rate)]
 
 
-class Storm(BaseModel):
+class Storm(ClosedModel):
     """Storm control: the maximum number of flooded frames of each kind that a port may send per second."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     broadcast: PacketRate | None = key(
         None,

@@ -128,9 +128,13 @@ def names_joined_vm(text: str) -> bool:
     return "/" in text
 
 
-class Entity(BaseModel):
-    """The base class of topology objects, which are immutable and reject unknown keys."""
+class ClosedModel(BaseModel):
+    """The base class of the parts of a topology file, which are immutable and reject unknown keys."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=False)
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+
+class Entity(ClosedModel):
+    """The base class of topology objects."""
 
     description: str = key("", description="A free-text comment, which does not affect the network.")
