@@ -15,6 +15,7 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.topologies.allocation import ResourceClaim, claims, underlay_claims
 from vswitchctl.model.document.device_names import device_name, underlay_bridge
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.entity_id import EntityId, Section
@@ -25,7 +26,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.joined_nics import libvirt_names, network_bridge
 from vswitchctl.model.state.resource_names import describe_name, name_users, needed_names
 from vswitchctl.model.state.resources import Facts, Owner
-from vswitchctl.model.topology import Topology, Uplink, Vm, link_name
+from vswitchctl.model.topology import Topology, Uplink, Vm
 from vswitchctl.topology.queries.through_host import exit_device, find_exits
 
 _HASHED = re.compile(r"(dev|netns):[A-Za-z0-9]+-[0-9a-f]{6}")
@@ -127,7 +128,7 @@ def _detour_names(local: Topology) -> Iterator[tuple[str, EntityId]]:
         for end, bridge in link.ways:
             if type(local.nodes[split_end(end).node]) is not Vm:
                 continue
-            owner = Owner(local.name, Section.LINKS.id(link_name(link)))
+            owner = Owner(local.name, link_id(link))
             detour = build_detour(local.name, end, bridge, owner, mtu=0)
             for name in needed_names(Kind.VETH, owner.text, detour.pair):
                 yield name, owner.entity

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, EndpointNode, Interface, Namespace, Router, Topology, Uplink, Vm
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
@@ -31,7 +31,7 @@ class _Fate(NamedTuple):
 
 
 def addresses_of(interface: Interface) -> set[str]:
-    return set(map(strip_prefix_length, interface.ip))
+    return set(interface.bare_ips)
 
 
 def _linked_nodes(topology: Topology) -> dict[str, str]:

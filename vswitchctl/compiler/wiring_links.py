@@ -12,7 +12,7 @@ from vswitchctl.compiler.wiring_builder import TapLink, WiringBuilder, datapath_
 from vswitchctl.compiler.wiring_emulation import with_emulation
 from vswitchctl.compiler.wiring_uplinks import add_uplink
 from vswitchctl.model.document.derived_macs import derived_mac
-from vswitchctl.model.document.links import port_name
+from vswitchctl.model.document.links import link_id, port_name
 from vswitchctl.model.document.nodes import has_own_namespace, is_managed_bridge
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end, with_link_number
@@ -38,7 +38,6 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
     Vm,
-    link_name,
 )
 
 
@@ -121,7 +120,7 @@ def _endpoint_link(
     interface = node.interfaces.get(split_end(end).interface) if has_own_namespace(node) else None
     if interface is None:
         return None
-    owner = Owner(topology, Section.LINKS.id(link_name(link)))
+    owner = Owner(topology, link_id(link))
     device = port_name(topology, link, bridge, end)
     inside = _namespace_end(topology, end, interface, mtus, tx_checksum)
     return _NamespaceLink(
@@ -143,7 +142,7 @@ def _tap_link(topology: str, link: Link, first: Node, second: Node) -> TapLink:
         node = cast(Vm, second)
         switch = first
         bridge, end = link.ends
-    owner = Owner(topology, Section.LINKS.id(link_name(link)))
+    owner = Owner(topology, link_id(link))
     return TapLink(end, VifKey(node.domain, split_end(end).interface), node, bridge, switch, owner)
 
 
@@ -164,7 +163,7 @@ def _namespace_end(
 
 def _add_link(builder: WiringBuilder, link: Link) -> None:
     """Add the devices of a link, or record the reason why it cannot have any."""
-    owner = Owner(builder.topology.name, Section.LINKS.id(link_name(link)))
+    owner = Owner(builder.topology.name, link_id(link))
     missing = _find_node_remark(builder, link)
     if missing is not None:
         _report_missing_device(builder, link, owner, missing)

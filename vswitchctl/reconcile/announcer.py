@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from math import inf
 from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
 
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Link, link_name
+from vswitchctl.model.topology import Link
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.handle import LoopActions, LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges
@@ -173,7 +173,7 @@ def announce_now(loop: LoopActions, frames: Iterable[Frames]) -> int:
 def link_ports(topology: str, links: Iterable[Link], last_pass: Pass) -> Iterator[tuple[str, str, int]]:
     """Yield (bridge, connected endpoint, OpenFlow port number) for each port of the given links."""
     numbers = {} if last_pass.ovs is None else last_pass.ovs.ofports
-    by_owner = {Owner(topology, Section.LINKS.id(link_name(link))): link for link in links}
+    by_owner = {Owner(topology, link_id(link)): link for link in links}
     for key, port in last_pass.desired.ovs.ports.items():
         if key in numbers and port.owner in by_owner:
             for endpoint in by_owner[port.owner].ends:

@@ -14,11 +14,12 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from operator import eq
 
 from vswitchctl.model.derived import GRAPH, Appended, derived, derived_index
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.state.holders import BridgeHolders, BridgeNumber, Holder
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, OvsState, Owner, PortKey
-from vswitchctl.model.topology import Topology, link_name
+from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.reconcile.holder_file import HolderFile
 from vswitchctl.reconcile.host_views import layout_view
@@ -79,7 +80,7 @@ def interfaces_by_link(
     for link in appended.entries:
         for end in link.ends:
             if ":" in end:
-                interfaces[Section.LINKS.id(link_name(link))] = Section.INTERFACES.id(end)
+                interfaces[link_id(link)] = Section.INTERFACES.id(end)
     return interfaces
 
 

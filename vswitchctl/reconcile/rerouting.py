@@ -6,11 +6,11 @@ from collections.abc import Collection
 
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import RetryableError
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.flow import cookie as cookie_of_flow
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Owner
-from vswitchctl.model.topology import Bridge, Overlay, link_name
+from vswitchctl.model.topology import Bridge, Overlay
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.tables import L2_LEARNED
 from vswitchctl.reconcile.flow_pass import FlowPass
@@ -77,6 +77,6 @@ def _cookies_of_links(stored: Stored, bridge: str) -> set[int]:
     cookies = set[int]()
     for link in infrastructure_links(topology):
         if bridge in link.ends and all(type(topology.nodes[end]) in (Bridge, Overlay) for end in link.ends):
-            owner = Owner(topology.name, Section.LINKS.id(link_name(link)))
+            owner = Owner(topology.name, link_id(link))
             cookies.update(cookie(owner.part(tag), LEARNED_RULE) for tag in stored.tags.values())
     return cookies

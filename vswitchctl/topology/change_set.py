@@ -15,6 +15,7 @@ from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.derived import Appended, derived_index
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.entity_id import Section, interface_id, split_entity
@@ -276,7 +277,7 @@ def _entity_paths(name: str, node: Node | None, links: Iterable[Link]) -> tuple[
     return (
         Section.NODES.id(name),
         *(interface_id(name, interface) for interface in node.interfaces),
-        *(Section.LINKS.id(link_name(link)) for link in links),
+        *(link_id(link) for link in links),
     )
 
 

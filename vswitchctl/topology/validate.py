@@ -11,6 +11,7 @@ from typing import Final
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import ALL_SECTIONS, LAYOUT, derived
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.topology import list_assertions
 from vswitchctl.model.entity_id import Section, entity_id
 from vswitchctl.model.identifiers import split_end
@@ -151,7 +152,7 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
         sources |= {entity: str(place(path)) for entity, path in _router_rules(name, router)}
     sources |= {placed.entity: str(place(placed.path)) for placed in list_assertions(topology.expect)}
     for number, link in enumerate(topology.links):
-        sources[Section.LINKS.id(link_name(link))] = str(place(("links", number)))
+        sources[link_id(link)] = str(place(("links", number)))
     return sources
 
 

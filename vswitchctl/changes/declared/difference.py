@@ -15,6 +15,7 @@ from vswitchctl.changes.declared.pairing import pair_ordered, pair_unordered
 from vswitchctl.changes.declared.values import field_changes, format_fields, format_value
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.assertions import ASSERTION_KINDS
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.entity_id import Section, entity_id
 from vswitchctl.model.identifiers import with_link_number
@@ -202,7 +203,7 @@ class _Comparison:
             if is_added_or_removed and _is_implied_vlan_link(link):
                 continue
             name = with_link_number(" -- ".join(link.ends), link.number)
-            subject = _Subject("link", name, Section.LINKS.id(link_name(link)))
+            subject = _Subject("link", name, link_id(link))
             yield from self._object_changes(subject, old_link, new_link, skipped={"ends"})
 
     def _acl(

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import link_name
 from vswitchctl.model.views.plan import DeclaredChange
 
 
@@ -19,7 +18,7 @@ def with_port_numbers(changes: tuple[DeclaredChange, ...], new: Stored | None) -
             number = new.port_numbers.get(bridge, {}).get(peer)
             if number is not None and bridge not in link.ofports:
                 ports.append(f"port {number} of {bridge}")
-        contexts[Section.LINKS.id(link_name(link))] = ", ".join(ports)
+        contexts[link_id(link)] = ", ".join(ports)
     return tuple(
         change.model_copy(update={"context": contexts[change.entity]})
         if change.action == "add" and change.entity in contexts

@@ -13,9 +13,10 @@ from vswitchctl.changes.declared.difference import Declaration, declared_changes
 from vswitchctl.changes.declared.pairing import pair_ordered
 from vswitchctl.changes.past.involved import Involved
 from vswitchctl.changes.past.judge import Judge, Judged
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import Section, entity_id, split_entity
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Link, Topology, link_name
+from vswitchctl.model.topology import Link, Topology
 from vswitchctl.model.views.plan import DeclaredChange
 from vswitchctl.topology.change_set import ChangeSet, named_entities, topology_change_set
 
@@ -72,7 +73,7 @@ class DecidingChanges:
         for (section, name), value in needed.items():
             if section == "links":
                 link: Link = value or named_entities(old.topology, section)[name]
-                yield Section.LINKS.id(link_name(link))
+                yield link_id(link)
             else:
                 yield entity_id(section, name)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from vswitchctl.changes.declared.difference import COSMETIC_KEYS
 from vswitchctl.changes.declared.values import format_fields
-from vswitchctl.model.document.links import link_name
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.plan import DeclaredChange
@@ -52,7 +52,7 @@ def _moved_limits_of_names(old: Topology, new: Topology) -> Iterator[str]:
 
 
 def _find_total_losses(topology: Topology) -> set[str]:
-    return {Section.LINKS.id(link_name(link)) for link in links_with_total_loss(topology)}
+    return {link_id(link) for link in links_with_total_loss(topology)}
 
 
 def _unknown_keys_of_interfaces(name: str, topology: Topology) -> Iterator[str]:

@@ -9,10 +9,9 @@ from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES, vm_facts
 from vswitchctl.diagnostics.tracing.named_interfaces import named_interfaces
 from vswitchctl.drivers.netlink.link_state import has_owner
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.links import link_name, moved_link, port_name
+from vswitchctl.model.document.links import link_id, moved_link, port_name
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.document.vlan_interfaces import carrier_of, nic_of, tag_of
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
@@ -112,7 +111,7 @@ def find_target(intent: Intent, text: str, local_host: str) -> Target:
     veths = []
     for bridge in bridges & nodes_at(stored, local_host):
         link = moved_link(links[0], end, bridge)
-        owner = Owner(topology.name, Section.LINKS.id(link_name(link)))
+        owner = Owner(topology.name, link_id(link))
         veths.append((port_name(topology.name, link, bridge, end), owner))
     return Target(name, host, destinations, veths=tuple(veths))
 

@@ -10,6 +10,7 @@ from functools import cached_property
 from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.device_names import service_end
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
 from vswitchctl.model.identifiers import split_end, split_qualified_name
@@ -121,7 +122,7 @@ class HostNames:
     @cached_property
     def links(self) -> Mapping[Owner, Link]:
         return {
-            Owner(name, Section.LINKS.id(link_name(link))): link
+            Owner(name, link_id(link)): link
             for name, stored in self.intent.items()
             for link in stored.topology.links
         }
@@ -391,9 +392,7 @@ class HostNames:
         entities += [Section.NODES.id(name) for name in linux_bridges]
         entities += [Section.ACLS.id(acl) for interface in ends.values() for acl in interface.acls]
         members = linux_bridges | ends.keys()
-        entities += [
-            Section.LINKS.id(link_name(link)) for link in topology.links if not members.isdisjoint(link.ends)
-        ]
+        entities += [link_id(link) for link in topology.links if not members.isdisjoint(link.ends)]
         owners = frozenset(Owner(topology.name, entity) for entity in entities)
         tags = frozenset((topology.name, stored.tags[name]) for name in names if name in stored.tags)
         return Scope(owners, tags)
@@ -426,7 +425,7 @@ def _find_interfaces_and_links(stored: Stored, name: str) -> Iterator[Owner]:
     wanted_ends = {name, *ends}
     for link in topology.links:
         if name == link_name(link) or not wanted_ends.isdisjoint(link.ends):
-            yield Owner(topology.name, Section.LINKS.id(link_name(link)))
+            yield Owner(topology.name, link_id(link))
 
 
 def _split_topology_prefix(text: str) -> tuple[str | None, str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.graph.paths import Forwarding, LinkIndex, forwarding, wires
@@ -77,7 +76,7 @@ class LanPaths:
         is_inbound = fields.get("dl_dst") == topology.nat_host_mac(network)
         outside_address = fields.get("nw_src" if is_inbound else "nw_dst", "")
         return any(
-            outside_address in map(strip_prefix_length, interface.ip)
+            outside_address in interface.bare_ips
             for interface in topology.endpoints().values()
             if interface.network == network
         )

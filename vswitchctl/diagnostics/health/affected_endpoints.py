@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import Section, split_entity
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import EndpointNode, Vm
 from vswitchctl.model.views.health import HealthView
@@ -141,5 +141,5 @@ class Endpoints:
         all_hosts = self._by_host.keys()
         for endpoint in self.of_entity(part.topology, part.entity, all_hosts):
             interface = self._intent[part.topology].topology.interface(endpoint.name)
-            if interface is not None and not addresses.isdisjoint(map(strip_prefix_length, interface.ip)):
+            if interface is not None and not addresses.isdisjoint(interface.bare_ips):
                 yield endpoint

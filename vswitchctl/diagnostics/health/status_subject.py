@@ -8,7 +8,6 @@ from vswitchctl.diagnostics.health.affected_endpoints import Endpoint, Endpoints
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.doctor import FindingView
@@ -84,5 +83,5 @@ def _list_names(topology: Topology) -> Iterator[tuple[str, EntityId]]:
     yield from ((name, Section.ROUTERS.id(name)) for name in topology.routers)
     yield from ((name, Section.NODES.id(name)) for name in topology.nodes)
     for end, interface in topology.endpoints().items():
-        for word in (end, *map(strip_prefix_length, interface.ip)):
+        for word in (end, *interface.bare_ips):
             yield word, Section.INTERFACES.id(end)

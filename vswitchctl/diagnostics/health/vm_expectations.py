@@ -9,7 +9,6 @@ from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names
 from vswitchctl.model.state.resources import Owner
@@ -107,7 +106,7 @@ def _usable_addresses(interfaces: list[Interface]) -> tuple[str, ...]:
     own: list[str] = []
     allowed: list[str] = []
     for interface in interfaces:
-        own += map(strip_prefix_length, interface.ip)
+        own += interface.bare_ips
         allowed += [pair.ip for pair in interface.allowed if pair.ip]
     return (*own, *allowed)
 

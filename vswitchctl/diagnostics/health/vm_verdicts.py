@@ -8,7 +8,6 @@ from ipaddress import ip_address, ip_network
 
 from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface, RefusedNic
 from vswitchctl.diagnostics.health.vm_own_address import describe_assignment
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
 
@@ -153,7 +152,7 @@ def judge_addresses(
     assigns only one IPv4 address.
     """
     interface = expected.interface
-    addresses = [strip_prefix_length(address) for address in interface.ip]
+    addresses = list(interface.bare_ips)
     confirmed = [address for address in addresses if address in senders]
     allowed_macs = {expected.mac, *(pair.mac for pair in interface.allowed)}
     used_macs = [senders[address] for address in confirmed]

@@ -220,7 +220,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
         mac = topology.endpoint_mac(end)
         host = hosts.get(node, "")
-        addresses = [strip_prefix_length(text) for text in interface.ip]
+        addresses = list(interface.bare_ips)
         # A DHCP client accepts only one IPv4 address, so the server offers only the first address.
         ipv4_addresses = [address for address in addresses if ":" not in address]
         further_ipv4 = ipv4_addresses[1:]

@@ -205,7 +205,7 @@ def _parse_match_value(text: str) -> int | None:
 
 
 def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -> tuple[str, ...]:
-    declared = tuple(map(strip_prefix_length, interface.ip))
+    declared = interface.bare_ips
     node_name, mac = split_end(end)
     node = stored.topology.nodes[node_name]
     if declared or not isinstance(node, Vm):

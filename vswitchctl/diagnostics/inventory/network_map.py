@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.diagnostics.inventory.views import worst_state
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import EntityStatus
@@ -65,7 +65,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
         addresses: list[str] = []
         acls: list[str] = []
         for interface in interfaces.values():
-            addresses += map(strip_prefix_length, interface.ip)
+            addresses += interface.bare_ips
             acls += interface.enforced_acls
         tier, column = places.get(name, (None, None))
         yield MapNode(
@@ -84,7 +84,7 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
                     end=end,
                     network=interface.network,
                     router=routers.get(interface.network, ""),
-                    addresses=tuple(map(strip_prefix_length, interface.ip)),
+                    addresses=interface.bare_ips,
                 )
                 for end, interface in zip(ends, interfaces.values(), strict=True)
             ),

@@ -6,10 +6,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import EntityId, Section, entity_id
 from vswitchctl.model.state.intent import Generation, Stored, Unconfirmed
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Topology, link_name
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.entities import GenerationView, NetworkView
 from vswitchctl.topology.queries.dhcp import domain_of
@@ -27,7 +28,7 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
     links_by_end: dict[str, list[EntityId]] = defaultdict(list)
     for link in topology.links:
         for end in link.ends:
-            links_by_end[end].append(Section.LINKS.id(link_name(link)))
+            links_by_end[end].append(link_id(link))
     for name, network in topology.networks.items():
         # A network's status includes the links of its endpoints.
         entities = [Section.NETWORKS.id(name)]

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.compiler.wiring_links import link_kind
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
 from vswitchctl.model.identifiers import split_end
@@ -188,7 +189,7 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
     for link in topology.links:
         if local_nodes.isdisjoint(split_end(end).node for end in link.ends):
             continue
-        entity = Section.LINKS.id(link_name(link))
+        entity = link_id(link)
         status, reason = states.of(Owner(topology.name, entity))
         yield LinkView(
             topology=topology.name,

@@ -11,13 +11,14 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.nodes import has_controller
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.entity_id import EntityId, Section, split_entity
-from vswitchctl.model.identifiers import split_end, split_qualified_name, strip_prefix_length
+from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
 from vswitchctl.topology.graph.paths import forwarding, pair
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 from vswitchctl.topology.similar_names import list_some, suggest_name
@@ -205,7 +206,7 @@ def _sources_meant_by(searched: list[Stored], name: str) -> list[str]:
             if isinstance(node, Uplink) and name in (node.lan, node.network, *node.trunk):
                 sources.append(f"{topology.name}/{uplink}")
         for end, interface in topology.endpoints().items():
-            if name in map(strip_prefix_length, interface.ip):
+            if name in interface.bare_ips:
                 sources.append(f"{topology.name}/{end}")
     return sorted(sources)
 
@@ -352,7 +353,7 @@ def _find_ingress_bridge(stored: Stored, end: str) -> _Ingress:
         if end in link.ends:
             switch = next(link_end for link_end in link.ends if link_end != end)
             if isinstance(topology.nodes.get(switch), Bridge):
-                return _Ingress(via="", bridge=switch, link=Owner(name, Section.LINKS.id(link_name(link))))
+                return _Ingress(via="", bridge=switch, link=Owner(name, link_id(link)))
             bridge, owner = _find_ovs_bridge_behind(topology, end, switch)
             return _Ingress(via=switch, bridge=bridge, link=owner)
     raise UserError(f"endpoint '{end}' has no link", "add a link for the endpoint to the topology file")
@@ -375,7 +376,7 @@ def _find_ovs_bridge_behind(topology: Topology, end: str, linux_bridge: str) -> 
             neighbour = next(link_end for link_end in link.ends if link_end != bridge)
             node = topology.nodes.get(neighbour)
             if isinstance(node, Bridge):
-                return neighbour, Owner(topology.name, Section.LINKS.id(link_name(link)))
+                return neighbour, Owner(topology.name, link_id(link))
             if isinstance(node, LinuxBridge) and neighbour not in visited:
                 visited.add(neighbour)
                 todo.append(neighbour)

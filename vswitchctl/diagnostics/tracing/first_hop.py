@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.assigned_addresses import list_vacant
 from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
@@ -120,7 +120,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     if address in addresses_of_service(topology, network):
         return topology.service_mac(network)
     for end, interface in topology.endpoints().items():
-        if interface.network == network and address in map(strip_prefix_length, interface.ip):
+        if interface.network == network and address in interface.bare_ips:
             return topology.endpoint_mac(end)
     return _undeclared_neighbour_mac(source, address)
 

@@ -86,7 +86,7 @@ def _find_used_addresses(stored: Stored) -> defaultdict[str, set[str]]:
     """Return the addresses of the declared interfaces and of the VMs that have joined, by network."""
     used = defaultdict[str, set[str]](set)
     for interface in stored.topology.endpoints().values():
-        used[interface.network].update(map(strip_prefix_length, interface.ip))
+        used[interface.network].update(interface.bare_ips)
     for member in effective(stored.joined_nics):
         used[member.network].update(map(strip_prefix_length, member.ip.split()))
     return used

@@ -8,6 +8,7 @@ from vswitchctl.changes.feature_hooks import HostChange, HostCheck, PlanHooks
 from vswitchctl.changes.refuse import join_first
 from vswitchctl.compiler.wiring_emulation import shaping_of
 from vswitchctl.errors import Conflict
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.nodes import is_managed_bridge
 from vswitchctl.model.document.placement import placement, tunnel_kind
 from vswitchctl.model.entity_id import Section
@@ -19,7 +20,7 @@ from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionV
 def refuse_without_netem(host: HostCheck) -> None:
     links = [link for link in host.topology.links if link.emulate and shaping_of(link.emulate).needs_netem]
     if links and not host.read_has_netem():
-        entities = [Section.LINKS.id(link_name(link)) for link in links]
+        entities = [link_id(link) for link in links]
         raise Conflict(
             f"{join_first(entities)}: {NO_NETEM}",
             "install the module sch_netem, or keep only 'rate' and 'queue' under 'emulate'",

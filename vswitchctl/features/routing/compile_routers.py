@@ -11,7 +11,6 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.features.routing.compile_virtual_ips import RouterVirtualIps
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, Topology
@@ -248,7 +247,7 @@ def _outside_hop_macs(
 def _find_ipv6_hop_mac(topology: Topology, router: Router, via: str) -> str:
     """Return the MAC address of an IPv6 next hop in the outside network, or its placeholder."""
     for end, interface in topology.endpoints().items():
-        if interface.network == router.outside and via in map(strip_prefix_length, interface.ip):
+        if interface.network == router.outside and via in interface.bare_ips:
             return topology.endpoint_mac(end)
     macs = declared_macs_in(topology, router.outside or "")
     return macs.get(via) or topology.next_hop_mac(router.outside or "", via)

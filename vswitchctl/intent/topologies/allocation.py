@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.topologies.rule_places import allocate_rule_numbers
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
-from vswitchctl.model.document.links import link_name, numbered_port_name
+from vswitchctl.model.document.links import link_id, numbered_port_name
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.meter import NUMBERS
@@ -303,7 +303,7 @@ def claims(
             yield ResourceClaim(place, f"openflow:{session}", Section.NODES.id(bridge))
     for bridge, _, link in veth_ports(topology):
         if device := numbered_port_name(link, bridge):
-            yield ResourceClaim(places.get(bridge, HOME), f"dev:{device}", Section.LINKS.id(link_name(link)))
+            yield ResourceClaim(places.get(bridge, HOME), f"dev:{device}", link_id(link))
     yield from _exit_claims(topology)
     if zones:
         yield from _zone_claims(topology, zones)

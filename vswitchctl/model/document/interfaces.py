@@ -30,6 +30,7 @@ from vswitchctl.model.document.value_types import (
     Mtu,
     Name,
 )
+from vswitchctl.model.identifiers import strip_prefix_length
 
 
 class AllowedPair(Entity):
@@ -291,6 +292,11 @@ class Interface(NicSettings):
     def enforced_acls(self) -> tuple[str, ...]:
         """Return the ACLs that can block traffic. An interface in audit mode has no such ACLs."""
         return () if self.audit else self.acls
+
+    @property
+    def bare_ips(self) -> tuple[str, ...]:
+        """Return the IP addresses of the interface without their prefix lengths."""
+        return tuple(map(strip_prefix_length, self.ip))
 
     @property
     def declared_ip(self) -> tuple[str, ...]:

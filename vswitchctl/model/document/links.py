@@ -16,6 +16,7 @@ from vswitchctl.model.document.value_types import (
     Name,
     UdpPort,
 )
+from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import with_link_number
 
 MAX_PARALLEL_LINKS: Final = 64
@@ -108,6 +109,10 @@ class Link(Entity):
 def link_name(link: Link) -> str:
     """Return the name of a link, such as 'br-a--br-b' or 'br-a--br-b#2', whatever the order of its ends."""
     return with_link_number("--".join(sorted(link.ends)), link.number)
+
+
+def link_id(link: Link) -> EntityId:
+    return Section.LINKS.id(link_name(link))
 
 
 def moved_link(link: Link, end: str, bridge: str) -> Link:

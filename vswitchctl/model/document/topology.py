@@ -24,7 +24,7 @@ from vswitchctl.model.document.device_names import device_name as device_name  #
 from vswitchctl.model.document.hosts import Host
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.invalid_value import InvalidValue
-from vswitchctl.model.document.links import Link, link_name
+from vswitchctl.model.document.links import Link, link_id
 from vswitchctl.model.document.networks import Network, Tenant
 from vswitchctl.model.document.nodes import (
     Bridge,
@@ -399,7 +399,7 @@ def entities(topology: Topology) -> tuple[EntityId, ...]:
         *(Section.NETWORKS.id(name) for name in topology.networks),
         *(Section.NODES.id(name) for name in topology.nodes),
         *(Section.INTERFACES.id(end) for end in topology.endpoints()),
-        *(Section.LINKS.id(link_name(link)) for link in topology.links),
+        *(link_id(link) for link in topology.links),
         *(Section.ACLS.id(name) for name in topology.acls),
         *(Section.ROUTERS.id(name) for name in topology.routers),
     )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.nat import rule_path
 from vswitchctl.model.document.placement import (
     daemons,
@@ -22,7 +23,7 @@ from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end, split_source
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.model.state.uplink_findings import MissedUplink
-from vswitchctl.model.topology import Group, Link, Node, Topology, link_name
+from vswitchctl.model.topology import Group, Link, Node, Topology
 
 Acls = Mapping[str, Sequence[Rule]]
 
@@ -182,7 +183,7 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
     entities += [Section.NETWORKS.id(name) for name in networks]
     entities += [Section.NODES.id(name) for name in nodes]
     entities += [Section.INTERFACES.id(end) for end in interfaces]
-    entities += [Section.LINKS.id(link_name(link)) for link in links]
+    entities += [link_id(link) for link in links]
     for interface in interfaces.values():
         entities += map(Section.ACLS.id, interface.acls)
     entities += [Section.ROUTERS.id(name) for name in routers]

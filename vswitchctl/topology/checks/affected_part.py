@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from pydantic import BaseModel
 
 from vswitchctl.model.document.used_keys import endpoint_references
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, HostPort, Link, Namespace, Node, Topology, Vm
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
@@ -198,7 +198,7 @@ def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, link
     for interface_name, interface in node.interfaces.items():
         end = f"{name}:{interface_name}"
         identifiers.add(topology.endpoint_mac(end))
-        identifiers.update(map(strip_prefix_length, interface.ip))
+        identifiers.update(interface.bare_ips)
         identifiers.update(pair.mac for pair in interface.allowed if pair.mac)
         if end in peers:
             attachments.append((interface.network, peers[end]))

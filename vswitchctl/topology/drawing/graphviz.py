@@ -12,7 +12,8 @@ from typing import Final, Literal
 from vswitchctl.distribution import GRAPHVIZ, install_remedy
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.emulation import Emulation
-from vswitchctl.model.entity_id import Section, interface_id
+from vswitchctl.model.document.links import link_id
+from vswitchctl.model.entity_id import interface_id
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import (
     Bridge,
@@ -271,7 +272,7 @@ def _edge_statements(drawing: Drawing) -> Iterator[str]:
         if is_b_first or (b in switches and a not in switches):
             a, b = b, a
         if a in switches and b in switches:
-            status = drawing.of(Section.LINKS.id(link_name(link)))
+            status = drawing.of(link_id(link))
             emulation = None if link.emulate == usual else link.emulate
             label = _link_label(format_link_label(link), emulation, status)
             style = _trunk_link_style(link, status, in_loop=link_name(link) in loops)
@@ -317,7 +318,7 @@ def _access_link_attributes(drawing: Drawing, link: Link, node_name: str, has_ro
     the interface name.
     """
     node = drawing.topology.nodes[node_name]
-    status = drawing.of(Section.LINKS.id(link_name(link)))
+    status = drawing.of(link_id(link))
     ends = map(split_end, link.ends)
     interface = next((end.interface for end in ends if end.node == node_name), "")
     has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1

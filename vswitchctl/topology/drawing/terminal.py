@@ -16,6 +16,7 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import Section, interface_id
 from vswitchctl.model.identifiers import with_link_number
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay, Topology, Uplink, link_name
@@ -154,7 +155,7 @@ def _format_endpoint(drawing: Drawing, attached: Attached) -> Text:
     entities = (
         Section.NODES.id(attached.node),
         interface_id(attached.node, attached.interface),
-        Section.LINKS.id(link_name(attached.link)),
+        link_id(attached.link),
     )
     statuses = {drawing.of(entity) for entity in entities}
     return text.append_text(_format_status(_worst_status(statuses)))

@@ -57,7 +57,7 @@ def list_vacant(topology: Topology, networks: Collection[str]) -> Iterator[tuple
     used = set[str]()
     for interface in topology.endpoints().values():
         if interface.network in networks:
-            used.update(map(strip_prefix_length, interface.ip))
+            used.update(interface.bare_ips)
     for (network, address), entry in assignees(topology).items():
         if network in networks and address not in used:
             yield address, f"{network}/{entry}"

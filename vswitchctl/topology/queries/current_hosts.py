@@ -14,10 +14,9 @@ from functools import partial
 from typing import Final, NamedTuple, cast
 
 from vswitchctl.model.derived import PLACEMENT, Appended, derived, derived_index
-from vswitchctl.model.document.links import moved_link
+from vswitchctl.model.document.links import link_id, moved_link
 from vswitchctl.model.document.nodes import external_bridges, has_controller, is_managed_bridge
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
@@ -30,7 +29,6 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
     Vm,
-    link_name,
     links_of,
     may_move,
 )
@@ -131,7 +129,7 @@ def _build_migrated_layout(reuse: SectionReuse, topology: Topology, moves: Itera
             if bridge is not None:
                 moved = moved_link(link, end, bridge)
                 moved_links[number] = moved
-                declared[Section.LINKS.id(link_name(moved))] = Section.LINKS.id(link_name(link))
+                declared[link_id(moved)] = link_id(link)
                 endpoint = topology.nodes[node]
                 if may_move(endpoint) and endpoint.host is not None:
                     moved_nodes[node] = endpoint.model_copy(update={"host": host})

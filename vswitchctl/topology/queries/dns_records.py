@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.dns_records import is_address
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.dns_rules import covering_patterns
 from vswitchctl.model.topology import EndpointNode, Network, Topology
 from vswitchctl.topology.queries.assigned_addresses import possible_addresses
@@ -110,5 +109,5 @@ def _target_addresses(topology: Topology, network: str, target: str) -> list[str
         return sorted(possible_addresses(topology, reference))
     addresses: list[str] = []
     for end in ends:
-        addresses += map(strip_prefix_length, topology.endpoints()[end].ip)
+        addresses += topology.endpoints()[end].bare_ips
     return sorted(addresses)

@@ -18,7 +18,7 @@ from ipaddress import (
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_numbers import parse_prefix
 from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
 from vswitchctl.topology.queries.dhcp import has_default_route
@@ -184,7 +184,7 @@ def _leased_routes(topology: Topology, node: EndpointNode, name: str) -> Iterato
         if isinstance(forwarder, EndpointNode) and forwarder is not node:
             for other in forwarder.interfaces.values():
                 if other.network == interface.network:
-                    addresses.update(map(strip_prefix_length, other.ip))
+                    addresses.update(other.bare_ips)
     yield from (route for route in routes if route.via in addresses)
 
 

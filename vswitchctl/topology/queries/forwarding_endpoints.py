@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from vswitchctl.model.derived import GRAPH, derived
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, Interface, Namespace, PortGroup, Topology, Tun
 
 
@@ -58,7 +57,7 @@ def forwarders(topology: Topology) -> Mapping[str, Forwarder]:
         may_route = any(map(may_send_for_others, interfaces))
         users = set()
         for interface in interfaces:
-            for address in map(strip_prefix_length, interface.ip):
+            for address in interface.bare_ips:
                 may_route |= address in router_hops
                 if (interface.network, address) in hops:
                     users.add(hops[interface.network, address])

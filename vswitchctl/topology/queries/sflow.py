@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.document.sflow import parse_collector
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.nat import find_nat_target
 
@@ -18,6 +17,6 @@ def find_collecting_endpoints(topology: Topology) -> Iterator[tuple[str, str]]:
         address = str(collector.address)
         translated = find_nat_target(topology, address, "udp", collector.port)
         for end, interface in topology.endpoints().items():
-            has_address = address in map(strip_prefix_length, interface.ip)
+            has_address = address in interface.bare_ips
             if has_address or (translated is not None and translated.end == end):
                 yield end, topology.networks[interface.network].tenant

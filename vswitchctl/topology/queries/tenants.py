@@ -13,6 +13,7 @@ from functools import partial
 
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.document.device_names import service_end
+from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import EntityId, Section, entity_id, split_entity
 from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.topology import (
@@ -195,7 +196,7 @@ def _entities(document: Topology, ends: dict[str, Interface]) -> Iterator[Entity
     yield from (Section.NETWORKS.id(name) for name in document.networks)
     yield from (Section.NODES.id(name) for name in document.nodes)
     yield from (Section.INTERFACES.id(end) for end in ends)
-    yield from (Section.LINKS.id(link_name(link)) for link in document.links)
+    yield from (link_id(link) for link in document.links)
     yield from (Section.ACLS.id(name) for name in document.acls)
     yield from (Section.GROUPS.id(name) for name in document.groups)
     yield from (Section.ROUTERS.id(name) for name in document.routers)

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from vswitchctl.diagnostics.verification.failures.elements import list_ambiguously_routed
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import remote_switches, tunnel_ends
-from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, LinuxBridge, Namespace, Topology, Tun, Uplink
 from vswitchctl.reachability.outside import list_stations, uplinks
 from vswitchctl.reachability.stations import mentioned_vms, stand_ins
@@ -70,7 +69,7 @@ def _list_forwarding(topology: Topology) -> list[str]:
     """Return the TUN nodes, the nodes with several interfaces, and those with a route through an endpoint."""
     addresses = set[str]()
     for interface in index_nodes(topology).interfaces.values():
-        addresses.update(map(strip_prefix_length, interface.ip))
+        addresses.update(interface.bare_ips)
     names = []
     for name, node in topology.nodes.items():
         if not isinstance(node, EndpointNode):
