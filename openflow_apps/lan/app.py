@@ -11,6 +11,7 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.tables import LAN_FROM, LAN_TO, Table
+from vswitchctl.runtime.grouping import without_duplicates
 
 
 @dataclass(frozen=True)
@@ -28,7 +29,7 @@ class Lan(BuiltFromParts):
         """
         ports = [port for port in switch.ports for membership in port.memberships if membership.gateway]
         if ports:
-            inputs = tuple(dict.fromkeys(ports)), switch.lan_gateways, switch.lan_watches
+            inputs = without_duplicates(ports), switch.lan_gateways, switch.lan_watches
             yield Part("gateways", inputs, lan_flows)
         for port in switch.ports:
             if port.responder is not None:

@@ -54,6 +54,7 @@ from vswitchctl.pipeline.tables import (
     UNKNOWN_STORM,
     Table,
 )
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.runtime.memo import function_cache
 
 # The base flow priorities for MAC address lookup and flooding.
@@ -168,7 +169,7 @@ class _FloodPorts:
 
     def restricted_to(self, ports: Collection[int]) -> _FloodPorts:
         """Return the flood settings of the given ports only."""
-        next_tables = {port: self.next_tables[port] for port in ports if port in self.next_tables}
+        next_tables = look_up_each(self.next_tables, ports)
         return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
 

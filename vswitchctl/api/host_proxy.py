@@ -12,7 +12,6 @@ from functools import partial
 from urllib.parse import parse_qsl
 
 import httpx
-from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import StreamingResponse
@@ -25,6 +24,7 @@ from vswitchctl.api.roles import Call
 from vswitchctl.errors import Forbidden, NotFound, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.tokens import Caller, Role
+from vswitchctl.runtime.differences import look_up_each
 
 LOCAL_HOST_ALIAS = "."
 
@@ -108,7 +108,7 @@ class Relay:
         headers = {
             "accept": "*/*",
             "accept-encoding": "identity",
-            **_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
+            **look_up_each(request.headers, FORWARDED_REQUEST_HEADERS),
         }
         peer_request = PeerRequest(
             request.url.path,
@@ -134,7 +134,7 @@ class Relay:
                 response.close()
 
         return StreamingResponse(
-            pieces(), response.status_code, _select_headers(response.headers, FORWARDED_REPLY_HEADERS)
+            pieces(), response.status_code, look_up_each(response.headers, FORWARDED_REPLY_HEADERS)
         )
 
 
@@ -148,7 +148,3 @@ def _end_reading(response: httpx.Response) -> None:
         with suppress(OSError):
             # The method of an SSLSocket would discard the TLS session under the reading thread.
             socket.socket.shutdown(stream.get_extra_info("socket"), socket.SHUT_RDWR)
-
-
-def _select_headers(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
-    return {name: headers[name] for name in names if name in headers}

@@ -24,6 +24,7 @@ from vswitchctl.api.fan_out import MERGED_HEADER, MISSING_HOSTS_HEADER_SCHEMAS, 
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
 from vswitchctl.model.views.common import OnHost, View
+from vswitchctl.runtime.differences import without_none
 
 NDJSON: Final = "application/x-ndjson"
 
@@ -226,7 +227,7 @@ def _merge_and_reply(
         request=request,
         tenant=tenant,
         page=values["list_page"],
-        filters={name: value for name, value in filter_values.items() if value is not None},
+        filters=without_none(filter_values),
         view=view,
         views=views,
     )

@@ -37,6 +37,7 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.inventory import HostView, PartView
 from vswitchctl.model.views.status import PendingRollback, ProblemView, StatusView
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
 from vswitchctl.vms.migration.cut_off_vms import name_cut_off_vms
@@ -175,7 +176,7 @@ def _collect_own_status(
     if host.name not in stopped_hosts:
         findings += located(host.find_errors(own_faults, detections), host.name)
         host_views += own_views(host, scope.stored_hosts) if scope.peer_names else ()
-    running_peers = {name: reply for name, reply in host_replies.items() if name not in stopped_hosts}
+    running_peers = without_keys(host_replies, stopped_hosts)
     peer_views = read_others(scope.stored_hosts, running_peers)
     findings += compare_hosts((*host_views, *peer_views), scope.peers, asked_at, time.time())
     own_parts = host.inventory.parts() if scope.intent else ()

@@ -20,6 +20,7 @@ from urllib.parse import urlencode
 from vswitchctl.api_client.http_connection import ConnectError, Connections, Response
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
 from vswitchctl.model.views.api_requests import ABSENT_HOSTS_HEADER, UNREACHABLE_HOSTS_HEADER
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 
@@ -145,7 +146,7 @@ class Transport:
         To guard against concurrent edits, set `query['expected']` to the version number that the topology
         must have.
         """
-        parameters = {name: value for name, value in query.items() if value is not None}
+        parameters = without_none(query)
         headers = _precondition_headers(parameters.pop("expected", None))
         content = b""
         if isinstance(body, YamlFile):

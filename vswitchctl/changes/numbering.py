@@ -30,6 +30,8 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.differences import new_or_changed, without_keys
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.layout_and_policy import without_policy
 from vswitchctl.topology.queries.number_holders import holder_of
@@ -81,7 +83,7 @@ def _allocate(
     def keep_or_hold(kind: str, numbers: Mapping[str, int], given_up: set[str]) -> dict[str, int]:
         """Return the numbers that objects keep or get back, and add the numbers of `given_up` to `held`."""
         held[kind].update(numbers[name] for name in given_up if name in numbers)
-        kept = {name: number for name, number in numbers.items() if name not in given_up}
+        kept = without_keys(numbers, given_up)
         returned = _returning_networks(topology, kind, freed_earlier, used=set(numbers.values()))
         return returned | kept
 
@@ -112,8 +114,8 @@ def _allocate(
         zones=before.zones if zones == before.zones else zones,
         meters=before.meters if meters == before.meters else meters,
         vnis=before.vnis if vnis == before.vnis else vnis,
-        freed={number: owner for number, owner in old_owners.items() if new_owners.get(number) != owner},
-        warnings=tuple(dict.fromkeys(_reuse_warnings(topology.name, old_owners, new_owners, freed_earlier))),
+        freed=new_or_changed(new_owners, old_owners),
+        warnings=without_duplicates(_reuse_warnings(topology.name, old_owners, new_owners, freed_earlier)),
     )
 
 
@@ -225,7 +227,7 @@ def _explain_held_numbers(freed: Iterable[Freed]) -> str:
 
 def _reuse_warnings(topology: str, before: Owners, after: Owners, freed: Iterable[Freed]) -> Iterator[Issue]:
     """Warn of each declared number that a host may still use for another network."""
-    acquired = {number: owner for number, owner in after.items() if before.get(number) != owner}
+    acquired = new_or_changed(before, after)
     for number, owner in acquired.items():
         if number.kind not in _NOUNS:
             continue

@@ -17,6 +17,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, EndpointNode, Interface, Namespace, Router, Topology, Uplink, Vm
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.similar_names import list_some
 
 _NO_TOPOLOGY: Final = Topology(name="none")
@@ -78,7 +79,7 @@ class Rewiring:
     @cached_property
     def interfaces(self) -> Mapping[str, Interface]:
         """Return the interfaces that have a link before the change."""
-        return {end: nic for end, nic in self.old.endpoints().items() if end in self._old_links}
+        return only_keys(self.old.endpoints(), self._old_links)
 
     @cached_property
     def _old_links(self) -> Mapping[str, str]:

@@ -19,6 +19,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import binary_stdout, note_line, print_lines, print_record, warning_line
 from vswitchctl.errors import NotFound, Unreachable, UserError
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -99,9 +100,7 @@ def _build_request(**options: object) -> CaptureRequest:
     from vswitchctl.model.views.capture import CaptureRequest
 
     try:
-        return CaptureRequest.model_validate(
-            {key: value for key, value in options.items() if value is not None}
-        )
+        return CaptureRequest.model_validate(without_none(options))
     except ValidationError as error:
         first = error.errors()[0]
         name = first["loc"][0]

@@ -18,6 +18,7 @@ from vswitchctl.cli.common.topology_argument import only_topology
 from vswitchctl.cli.history_text import describe_impact, describe_periods, format_time
 from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.runtime.differences import without_none
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.entities import GenerationView
@@ -172,7 +173,7 @@ def _read_traffic_query(
     source: str | None, to: str | None, ports: dict[str, int | None], icmp: bool
 ) -> dict[str, Any] | None:
     """Return the parameters of a question about traffic, or None if the options ask none."""
-    chosen = {protocol: port for protocol, port in ports.items() if port is not None}
+    chosen = without_none(ports)
     if source is None and to is None and not chosen and not icmp:
         return None
     if source is None or to is None:

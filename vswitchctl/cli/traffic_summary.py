@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Final
+
+from vswitchctl.runtime.grouping import group_by
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.plan import TrafficChange
@@ -15,9 +17,7 @@ MAX_ITEMS: Final = 5
 
 def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
     """Group the changes. Losses that concern only some addresses have groups of their own, at the end."""
-    groups: defaultdict[tuple[str, bool], list[TrafficChange]] = defaultdict(list)
-    for change in changes:
-        groups[name_destination(change), bool(_limits(change))].append(change)
+    groups = group_by(changes, lambda change: (name_destination(change), bool(_limits(change))))
     return sorted(groups.values(), key=lambda group: bool(_limits(group[0])))
 
 

@@ -23,6 +23,7 @@ from vswitchctl.model.document.nodes import linux_bridge_devices
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.resources import Device, Facts
 from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.runtime.differences import only_keys
 
 
 @step(
@@ -70,7 +71,7 @@ def device_facts(
         addresses = overlapping.get(name, frozenset())
         relevant_devices[name] = devices[name]._replace(up=True, addresses=addresses, given=frozenset())
     if namespaces is not None:
-        namespaces = {name: problem for name, problem in namespaces.items() if name in local.nodes}
+        namespaces = only_keys(namespaces, local.nodes)
     return Facts(
         host=host,
         system_datapath=system_datapath,
@@ -78,5 +79,5 @@ def device_facts(
         foreign_namespaces=namespaces,
         devices=relevant_devices,
         moved=moved & names,
-        used={device: use for device, use in uses.items() if device in names},
+        used=only_keys(uses, names),
     )

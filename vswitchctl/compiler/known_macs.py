@@ -22,6 +22,7 @@ from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan,
 from vswitchctl.compiler.layout_parts import link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
 
 
@@ -82,7 +83,7 @@ def _network_view(
 ) -> _NetworkView:
     interfaces = ((end, endpoint.interface) for end, endpoint in endpoints.items())
     shared = shared_ranges(interfaces).get(network, ())
-    attached = {end: switch for end, switch in switches.items() if end in endpoints}
+    attached = only_keys(switches, endpoints)
     # A switch without a next hop gets '', which has no port number, so its endpoints get no entries.
     hops = {switch: paths.hops_towards(bridge, switch) or ("",) for switch in set(attached.values())}
     next_hops = [end if switch == bridge else hops[switch][0] for end, switch in attached.items()]

@@ -16,6 +16,7 @@ from vswitchctl.model.document.placement import with_only_nodes
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.layout_and_policy import is_same_layout
@@ -96,7 +97,7 @@ def _first_nodes(attached: Mapping[str, str]) -> list[str]:
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:
     if len(names) == len(layout.nodes):
         return layout
-    nodes = {name: node for name, node in layout.nodes.items() if name in names}
+    nodes = only_keys(layout.nodes, names)
     return with_only_nodes(layout, nodes | placed_infrastructure(layout))
 
 

@@ -14,6 +14,7 @@ from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.topology import Host, Topology, Uplink
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.graph.paths import wires
 
 PhysicalSwitch = tuple[tuple[str, str], ...]
@@ -167,7 +168,7 @@ def plan_lab(
     file_hosts = topology.hosts or {DEFAULT_HOST_NAME: Host()}
     running_hosts = [host.name for host in running.hosts] if running is not None else []
     # The running hosts come first, because the order determines the numbers of the hosts.
-    kept_hosts = {host: file_hosts[host] for host in running_hosts if host in file_hosts}
+    kept_hosts = look_up_each(file_hosts, running_hosts)
     declared = {**kept_hosts, **file_hosts}
     addresses = _with_prefixes(declared)
     subnets = list(dict.fromkeys(_subnet_of(address) for address in addresses.values()))

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
+from vswitchctl.runtime.grouping import group_by
+
 T = TypeVar("T")
 
 VM_MTU_TOO_LARGE: Final = "vm-mtu-too-large"
@@ -98,9 +100,7 @@ def rank(code: str) -> int:
 
 def group_by_kind(warnings: Iterable[T], kind_of: Callable[[T], object]) -> list[list[T]]:
     """Return the warnings of each kind, in the order in which the kinds first occur."""
-    groups: dict[object, list[T]] = {}
-    for warning in warnings:
-        groups.setdefault(kind_of(warning), []).append(warning)
+    groups = group_by(warnings, kind_of)
     return list(groups.values())
 
 

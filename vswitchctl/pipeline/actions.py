@@ -17,6 +17,7 @@ from vswitchctl.pipeline.fields import IN_PORT_NXM, VLAN_VID, Field
 from vswitchctl.pipeline.layout import Number, Part, Var, number
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.tables import Table
+from vswitchctl.runtime.grouping import without_duplicates
 
 __all__ = [
     "NICIRA",
@@ -626,4 +627,4 @@ def names(actions: Sequence[Action]) -> tuple[str, ...]:
         for part in action.parts:
             if isinstance(part, Number):
                 names_in_order += [term.var for term in part.terms]
-    return tuple(dict.fromkeys(names_in_order))
+    return without_duplicates(names_in_order)

@@ -21,6 +21,7 @@ from vswitchctl.pipeline.packer import generate_packer
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import BY_ID, NEXT, Table
+from vswitchctl.runtime.grouping import without_duplicates
 
 __all__ = ["Match", "MatchValue", "Template", "TemplateSet", "Var", "flow"]
 
@@ -401,7 +402,7 @@ def _variable_names(
     without_masks = (value[0] if isinstance(value, tuple) else value for value in match.values())
     in_match = [value.name for value in without_masks if isinstance(value, Var)]
     in_meter_and_priority = [value.name for value in meter_and_priority if isinstance(value, Var)]
-    return tuple(dict.fromkeys([*in_match, *names(actions), *in_meter_and_priority]))
+    return without_duplicates([*in_match, *names(actions), *in_meter_and_priority])
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:

@@ -10,6 +10,7 @@ from struct import Struct
 from typing import Any, NamedTuple, cast
 
 from vswitchctl.errors import InternalError
+from vswitchctl.runtime.grouping import without_duplicates
 
 __all__ = ["Column", "Layout", "Number", "Part", "Term", "Var", "joined", "number", "packed", "picker"]
 
@@ -160,8 +161,8 @@ class Layout:
             if isinstance(item, Number) and not _is_plain_variable(item)
         }
         self._derived_functions = [_build_row_function(item, index) for item in computed.values()]
-        self._constants: tuple[Any, ...] = tuple(
-            dict.fromkeys(item for item in items if isinstance(item, bytes))
+        self._constants: tuple[Any, ...] = without_duplicates(
+            item for item in items if isinstance(item, bytes)
         )
 
         # For speed, work out in advance which element of that tuple each argument of `Struct.pack` uses.

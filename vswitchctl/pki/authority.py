@@ -32,6 +32,7 @@ from vswitchctl.errors import Conflict, UserError
 from vswitchctl.model.state.host_facts import CertificateFact
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private, write_private
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.settings import Settings
 
 
@@ -187,7 +188,7 @@ def issue(
             f"the host name '{host}' is empty or too long for a certificate",
             f"use a host name with 1 to {MAX_COMMON_NAME_LENGTH} characters",
         )
-    names = tuple(dict.fromkeys((host, *addresses, *LOOPBACK_NAMES)))
+    names = without_duplicates((host, *addresses, *LOOPBACK_NAMES))
     ca, ca_key = _load_ca(directory, names)
     expires = datetime.now(UTC) + timedelta(days=days)
     if expires > ca.not_valid_after_utc:

@@ -29,6 +29,7 @@ from vswitchctl.reachability.stations import (
     joining_addresses,
 )
 from vswitchctl.reachability.work import Work
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_members
@@ -258,7 +259,7 @@ class Filter:
             if bits & pool.marker and pool.network != remote.network:
                 self._work.spend(len(variants) * len(pool.identities))
                 variants = [variant | identity for identity in pool.identities for variant in variants]
-        return tuple(dict.fromkeys(variants))
+        return without_duplicates(variants)
 
     def verdicts(self, bits: int) -> Verdicts:
         """Apply the rules that match a peer in order, so that the first one decides each service."""

@@ -29,6 +29,7 @@ from vswitchctl.reachability.stations import (
 )
 from vswitchctl.reachability.ways import Terminal, Ways
 from vswitchctl.reachability.work import Work
+from vswitchctl.runtime.grouping import group_by
 
 
 class Selection(NamedTuple):
@@ -99,9 +100,9 @@ class Site:
         distinguish: Callable[[Station], Hashable] = lambda _: None,
     ) -> Iterator[Party]:
         """Yield a party for each kind of station. `direction` is 'out' for senders and 'in' for receivers."""
-        by_kind = defaultdict[Hashable, list[Station]](list)
-        for station in dict.fromkeys(stations):
-            by_kind[self._kind(station, direction), distinguish(station)].append(station)
+        by_kind = group_by(
+            dict.fromkeys(stations), lambda station: (self._kind(station, direction), distinguish(station))
+        )
         for members in by_kind.values():
             self.work.spend(1 + len(members) // 8)
             yield Party(self, members, limit)

@@ -18,6 +18,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.host_device import AwaitedUse, DeviceUse, host_port
 from vswitchctl.model.state.resources import DesiredState, Device
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
@@ -129,7 +130,7 @@ class BootGuard(Watcher):
 
         The argument `host_devices` maps each NIC to the device that currently has the NIC's IP addresses.
         """
-        texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
+        texts = only_keys(self._records.used.read(), self._awaited)
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}
         for nic, device in host_devices.items():
             kinds = configuration_of(uses.get(device, DeviceUse()))

@@ -27,6 +27,7 @@ from vswitchctl.model.state.resources import (
     whole_topology,
 )
 from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with_held
+from vswitchctl.runtime.differences import only_keys, without_keys
 from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
@@ -76,8 +77,8 @@ class ContainedCompiler:
         for name in self._last.faults.keys() - desired.faults.keys():
             LOG.info("topology '%s' can be compiled again", name, extra=about(whole_topology(name)))
         self._last = desired
-        self._faults = {name: fault for name, fault in self._faults.items() if name in desired.faults}
-        self._cookies = {name: cookies for name, cookies in self._cookies.items() if name in desired.faults}
+        self._faults = only_keys(self._faults, desired.faults)
+        self._cookies = only_keys(self._cookies, desired.faults)
 
     def compile(
         self, intent: Intent, facts: Facts, netlink: ObservedNetlink, ovs: ObservedOvs, keep: str
@@ -129,7 +130,7 @@ class ContainedCompiler:
         may_retry = True
         while True:
             # Omit the failed topologies, so that the compiler discards any corrupt cached data for them.
-            healthy = {name: stored for name, stored in intent.items() if name not in faults}
+            healthy = without_keys(intent, faults)
             ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
             keep_cached = "" if keep in faults else keep
             try:

@@ -31,6 +31,7 @@ from vswitchctl.reconcile.name_guard import NameGuard
 from vswitchctl.reconcile.passes import Outcome, outcomes
 from vswitchctl.reconcile.protocol import Begin, Progress
 from vswitchctl.reconcile.undone_repairs import describe_difference
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.time_scale import scaled
 
@@ -278,9 +279,7 @@ class DevicePass:
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
-            remaining = {
-                key: number for key, number in pass_changes.found.ofports.items() if key not in ports
-            }
+            remaining = without_keys(pass_changes.found.ofports, ports)
             pass_changes.found = replace(pass_changes.found, ofports=remaining)
 
     def _is_connected(self, change: Change) -> bool:

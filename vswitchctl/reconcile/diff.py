@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
+from vswitchctl.runtime.differences import without_keys
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -43,7 +44,7 @@ def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
             add[key] = value
         elif actual != value:
             change[key] = (actual, value)
-    remove = {key: value for key, value in observed.items() if key not in desired}
+    remove = without_keys(observed, desired)
     return Delta(add, change, remove)
 
 

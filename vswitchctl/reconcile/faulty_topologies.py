@@ -9,10 +9,10 @@ Such a topology and its resources are called "held".
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import fields, replace
 from ipaddress import IPv4Address, IPv6Address, ip_interface
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import (
@@ -28,6 +28,7 @@ from vswitchctl.model.state.resources import (
     TunnelEnds,
 )
 from vswitchctl.reconcile.device_diff import WiringPlan, lost_uplinks
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.queries.encryption import is_inner_address
 
 State = TypeVar("State", NetlinkState, OvsState)
@@ -111,13 +112,13 @@ def with_held(
         desired,
         netlink=devices,
         ovs=OvsState(switch.bridges, ports | desired.ovs.ports),
-        flows=_select(last.flows, held_bridges) | desired.flows,
-        meters=_select(last.meters, held_bridges) | desired.meters,
-        groups=_select(last.groups, held_bridges) | desired.groups,
+        flows=only_keys(last.flows, held_bridges) | desired.flows,
+        meters=only_keys(last.meters, held_bridges) | desired.meters,
+        groups=only_keys(last.groups, held_bridges) | desired.groups,
         meter_owners=meter_owners | desired.meter_owners,
-        tunnels=_select(last.tunnels, ports) | desired.tunnels,
-        lan_uplinks=_select(last.lan_uplinks, ports) | desired.lan_uplinks,
-        monitored_links=_select(last.monitored_links, ports) | desired.monitored_links,
+        tunnels=only_keys(last.tunnels, ports) | desired.tunnels,
+        lan_uplinks=only_keys(last.lan_uplinks, ports) | desired.lan_uplinks,
+        monitored_links=only_keys(last.monitored_links, ports) | desired.monitored_links,
         answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in held_bridges},
         next_hop_probes=(
             *desired.next_hop_probes,
@@ -171,7 +172,3 @@ def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
         held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}
         kinds[kind.name] = held | getattr(desired, kind.name)
     return replace(desired, **kinds)
-
-
-def _select(values: Mapping[Any, Any], keys: Container[Any]) -> dict[Any, Any]:
-    return {key: value for key, value in values.items() if key in keys}

@@ -31,6 +31,8 @@ from vswitchctl.pipeline.flow_kinds import Kind as FlowKind
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import PLAN_CACHE_TIMEOUT
 from vswitchctl.reconcile.protocol import Ovs
+from vswitchctl.runtime.differences import new_or_changed
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.runtime.time_scale import scaled
 
 BRIDGE_CREATION_TIMEOUT = scaled(10.0)
@@ -145,9 +147,9 @@ def check_flows_supported(
                 if not exists:
                     new_flows = target.whole
                 elif bridge in last_flows:
-                    new_flows = _new_or_changed_flows(*target.changed_since(last_flows[bridge]))
+                    new_flows = new_or_changed(*target.changed_since(last_flows[bridge]))
                 else:
-                    new_flows = _new_or_changed_flows(loop.flows(bridge).owned, target)
+                    new_flows = new_or_changed(loop.flows(bridge).owned, target)
                 rejections = rehearsal.refused(NewFlows(bridge, spec, exists, new_flows, target))
                 if rejections:
                     group = rejections[0]
@@ -170,7 +172,7 @@ def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
     ovs = loop.ovs.read()
     for bridge, spec, target in _bridges(stored, desired):
         if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
-            missing = _new_or_changed_flows(loop.flows(bridge).owned, target)
+            missing = new_or_changed(loop.flows(bridge).owned, target)
             with closing(FlowDryRun(loop, stored, desired, ovs)) as rehearsal:
                 yield from rehearsal.refused(
                     NewFlows(bridge, spec, exists=True, flows=missing, target=target)
@@ -182,10 +184,6 @@ def _bridges(stored: Stored, desired: DesiredState) -> Iterator[tuple[str, OvsBr
         spec = desired.ovs.bridges[bridge]
         if spec.owner.topology == stored.topology.name:
             yield bridge, spec, desired.flows[bridge]
-
-
-def _new_or_changed_flows(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> FlowTable:
-    return {key: value for key, value in now.items() if was.get(key) != value}
 
 
 class _Reason(NamedTuple):
@@ -257,7 +255,7 @@ class FlowDryRun:
             Refused(
                 bridge=new_flows.bridge,
                 datapath=datapath,
-                entities=tuple(dict.fromkeys(entities)),
+                entities=without_duplicates(entities),
                 what=reason.what,
                 app=reason.app,
                 table=reason.table,

@@ -33,6 +33,7 @@ from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.released_state import ReleasedState
 from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.similar_names import list_some
 
@@ -334,11 +335,11 @@ class FlowPass:
         add = delta.add
         if delta.change or conflicts:  # Adding a flow replaces the one with the same key.
             add = {key: wanted for key, (_, wanted) in delta.change.items()}
-            add |= {key: wanted for key, wanted in delta.add.items() if key not in conflicts}
+            add |= without_keys(delta.add, conflicts)
         if bridge in self._without_groups:
             # A flow with a missing group would fail the bundle. Without it, traffic takes the first path.
             postponed = {key for key, value in add.items() if uses_group(value)}
-            add = {key: value for key, value in add.items() if key not in postponed}
+            add = without_keys(add, postponed)
             outdated = {key: existing[key] for key in postponed & existing.keys()}
             delta = replace(delta, remove=delta.remove | outdated)
         if not add and not delta.remove:

@@ -12,6 +12,7 @@ from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowD
 from vswitchctl.errors import RetryableError
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable, cookie
 from vswitchctl.model.group import GroupTable
+from vswitchctl.runtime.differences import only_keys
 
 FEW_COOKIES = 64
 """The maximum number of flow cookies to query individually when verifying a flow update.
@@ -187,7 +188,7 @@ class FlowReplica:
             self.forget(obsolete)
             self.forget_meters(obsolete)
             self.forget_groups(obsolete)
-        self._prefetches = {bridge: read for bridge, read in self._prefetches.items() if bridge in bridges}
+        self._prefetches = only_keys(self._prefetches, bridges)
 
 
 def _collect_cookies(cookies: Iterable[int]) -> set[int] | None:

@@ -8,6 +8,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.runtime.memo import with_only_fields
 
 
@@ -30,7 +31,7 @@ def _select_fields(stored: Stored, layout: Topology) -> dict[str, object]:
     return {
         "topology": layout,
         "tags": stored.tags,
-        "zones": {user: stored.zones[user] for user in zone_users if user in stored.zones},
+        "zones": look_up_each(stored.zones, zone_users),
         "home": stored.home,
         "failed": stored.failed,
         "maintenance": stored.maintenance,

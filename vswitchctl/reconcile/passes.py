@@ -15,6 +15,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
 from vswitchctl.reconcile.diff import Delta
+from vswitchctl.runtime.differences import without_keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +73,7 @@ def outcomes(
         own_remarks = {owner: remark for owner, remark in remarks.items() if owner.topology == name}
         failed = {owner: remark.reason for owner, remark in own_remarks.items() if remark.status == "failed"}
         failed |= _filter_by_topology(name, failures)
-        waiting = {
-            owner: text for owner, text in _filter_by_topology(name, pending).items() if owner not in failed
-        }
+        waiting = without_keys(_filter_by_topology(name, pending), failed)
         verified = not failed and not waiting
         results[name] = Outcome(
             stored.generation, verified, failed, waiting, remarks=own_remarks, joined_nics=stored.joined_nics

@@ -16,6 +16,7 @@ from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.reconcile.backoff import retry_delay
 from vswitchctl.reconcile.host_setting import NO_ATTEMPT, Attempt, HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
+from vswitchctl.runtime.differences import new_or_changed, without_keys
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.worker import Worker
 
@@ -124,11 +125,7 @@ class SettingRunner(Watcher):
         for example because a VM starts, it affects the status only if it has a problem.
         """
         generations = _generations(inputs)
-        unsettled = {
-            name: number
-            for name, number in generations.items()
-            if self._settled_generations.get(name) != number
-        }
+        unsettled = new_or_changed(self._settled_generations, generations)
         # Unless a topology is unsettled, only a failing or running setting can affect the status.
         wanted = {
             run: _desired(run.setting, inputs)
@@ -148,9 +145,7 @@ class SettingRunner(Watcher):
                     self._awaited.add(run)
             outcomes = self._with_leftovers(inputs, outcomes)
             unfinished = {owner.topology for owner in waiting}
-            self._settled_generations = {
-                name: number for name, number in generations.items() if name not in unfinished
-            }
+            self._settled_generations = without_keys(generations, unfinished)
             delay = 0.0 if self._awaited else SETTLE_SECONDS
             self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
         # A warning is a problem that leaves the status 'in-sync'.
@@ -315,7 +310,7 @@ def _converge(setting: HostSetting[Any, Any], wanted: _Items, inputs: SettingInp
     observed = setting.read(values, inputs)
     if observed is None:
         return setting.apply(values, inputs)
-    difference = {key: value for key, value in values.items() if observed.get(key) != value}
+    difference = new_or_changed(observed, values)
     # The value None asks the setting to remove a leftover item.
     difference |= dict.fromkeys(observed.keys() - values.keys())
     if not difference:

@@ -1,11 +1,12 @@
-"""Find what has changed between two versions of a mapping, which share the objects of unchanged entries.
+"""Select entries of a mapping, such as those that differ from an earlier version of it.
 
-The loops run inside the interpreter's built-in functions, and so take a tenth of the time of a Python loop.
+`replaced_keys` is for versions that share the objects of unchanged entries. Its loops run inside the
+interpreter's built-in functions, and so take a tenth of the time of a Python loop.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from itertools import compress, repeat
 from operator import is_not
 from typing import Final, TypeVar
@@ -36,3 +37,22 @@ def changed_keys(before: Mapping[K, object], now: Mapping[K, object]) -> set[K]:
 def only_keys(entries: Mapping[K, V], keys: Container[K]) -> dict[K, V]:
     """Return the entries that have one of the keys, in their order in `entries`."""
     return {key: entries[key] for key in filter(keys.__contains__, entries)}
+
+
+def without_keys(entries: Mapping[K, V], keys: Container[K]) -> dict[K, V]:
+    """Return the entries that have none of the keys, in their order in `entries`."""
+    return {key: value for key, value in entries.items() if key not in keys}
+
+
+def look_up_each(entries: Mapping[K, V], keys: Iterable[K]) -> dict[K, V]:
+    """Return the entries that have one of the keys, in the order of `keys`, without reading the others."""
+    return {key: entries[key] for key in keys if key in entries}
+
+
+def without_none(entries: Mapping[K, V | None]) -> dict[K, V]:
+    return {key: value for key, value in entries.items() if value is not None}
+
+
+def new_or_changed(before: Mapping[K, object], now: Mapping[K, V]) -> dict[K, V]:
+    """Return the entries of `now` that had another value before. A missing value counts as None."""
+    return {key: value for key, value in now.items() if before.get(key) != value}

@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.runtime.differences import only_keys
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
@@ -35,7 +36,7 @@ def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topolo
     names = frozenset(standalone_nodes(topology, former))
     if former is None or not names:
         return topology
-    nodes = topology.nodes | {name: node for name, node in former.nodes.items() if name in names}
+    nodes = topology.nodes | only_keys(former.nodes, names)
     links = tuple(link for link in former.links if any(split_end(end).node in names for end in link.ends))
     return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
 

@@ -14,12 +14,12 @@ import secrets
 from collections.abc import AsyncIterator
 
 import httpx
-from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.responses import JSONResponse, RedirectResponse, Response, StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vswitchctl.errors import Unreachable
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.web_ui.files import Page
 
 FORWARDED_REQUEST_HEADERS = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
@@ -86,7 +86,7 @@ class _Relay:
         forwarded_request = self._daemon.build_request(
             request.method,
             httpx.URL(path=request.url.path, query=request.url.query.encode()),
-            headers=_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
+            headers=look_up_each(request.headers, FORWARDED_REQUEST_HEADERS),
             content=await request.body(),
         )
         return await self._forward(forwarded_request, request)
@@ -102,7 +102,7 @@ class _Relay:
             )
         if response is None:
             return Response()
-        headers = _select_headers(response.headers, FORWARDED_RESPONSE_HEADERS)
+        headers = look_up_each(response.headers, FORWARDED_RESPONSE_HEADERS)
         headers["Cache-Control"] = "no-store"
         return StreamingResponse(_stream_body(response), response.status_code, headers)
 
@@ -136,10 +136,6 @@ async def _stream_body(answer: httpx.Response) -> AsyncIterator[bytes]:
         return
     finally:
         await answer.aclose()
-
-
-def _select_headers(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
-    return {name: headers[name] for name in names if name in headers}
 
 
 def _problem_response(status: int, detail: str, remedy: str) -> Response:

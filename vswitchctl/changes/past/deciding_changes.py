@@ -18,6 +18,7 @@ from vswitchctl.model.entity_id import Section, entity_id, split_entity
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Link, Topology
 from vswitchctl.model.views.plan import DeclaredChange
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.change_set import ChangeSet, named_entities, topology_change_set
 
 MAX_TRIALS: Final = 120
@@ -59,7 +60,7 @@ class DecidingChanges:
         """Yield the objects whose changes suffice to give the old topology the new fate."""
         entities = topology_change_set(old.topology, new.topology).entities
         needed = {(key, name): value for key in _ORDER for name, value in entities.get(key, {}).items()}
-        nics = tuple(dict.fromkeys((*old.nics, *new.nics)))
+        nics = without_duplicates((*old.nics, *new.nics))
         # An object must be removed after the objects that name it, but added before them, so try both orders.
         for key in (*needed, *reversed(needed)):
             if key not in needed or len(needed) == 1 or self._trials >= MAX_TRIALS:

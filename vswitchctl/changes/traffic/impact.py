@@ -21,6 +21,7 @@ from vswitchctl.reachability.outcome import Cause
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import OF_VERSION
 from vswitchctl.reachability.ways import Way
+from vswitchctl.runtime.grouping import without_duplicates
 
 MAX_LINES: Final = 20
 
@@ -98,7 +99,7 @@ def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[Ou
             if way.services & found.box.services:
                 views += _describe_outside(found, inner, way, stored)
                 break
-    return tuple(dict.fromkeys(views))
+    return without_duplicates(views)
 
 
 def _index_ways(a: GroupState, b: GroupState) -> Mapping[Ranges, list[Way]]:

@@ -11,6 +11,7 @@ import typer
 
 from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import read_time_scale
 
 if TYPE_CHECKING:
@@ -121,7 +122,7 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
     config_file.check_names(Settings.model_fields)
     options: dict[str, Any] = {"api_socket": invocation(ctx).socket, **given}
     try:
-        return Settings(**{name: value for name, value in options.items() if value is not None})
+        return Settings(**without_none(options))
     except ValidationError as error:
         first = error.errors()[0]
         variable = PREFIX + str(first["loc"][0]).upper()

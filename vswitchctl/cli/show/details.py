@@ -12,6 +12,7 @@ from vswitchctl.cli.show.noun import topologies_of
 from vswitchctl.cli.show.tables import health_of, json_of, print_objects
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import entity_id
+from vswitchctl.runtime.differences import without_keys
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -173,7 +174,7 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
     if match.plural == "routers":
         fields["active_hosts"] = noun.cells["active_hosts"](view)
     omitted = _omitted_fields(match.plural, related, is_vm=bool(fields.get("domain")))
-    fields = {name: value for name, value in fields.items() if name not in omitted}
+    fields = without_keys(fields, omitted)
     health = health_of(site, noun, view)
     if health:
         fields |= {"health": health.health, "health_reason": health.reason, "remedy": health.remedy}

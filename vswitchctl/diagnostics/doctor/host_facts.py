@@ -23,6 +23,7 @@ from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.settings import Settings
 
 MODULES = {
@@ -110,7 +111,7 @@ def _is_clock_synchronised() -> bool | None:
 
 def _read_sysctls() -> dict[str, str]:
     values = {name: _read_sysctl(name) for name in SYSCTLS}
-    return {name: value for name, value in values.items() if value is not None}
+    return without_none(values)
 
 
 def _read_sysctl(name: str) -> str | None:

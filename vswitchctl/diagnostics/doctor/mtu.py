@@ -19,6 +19,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.health import Health
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.mtu import find_mtu_problems
 from vswitchctl.topology.graph.paths import Hop, compute_paths, network_shape, pair, wires
 
@@ -84,7 +85,7 @@ def _list_required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
             yield RequiredMtu(("", node.device or name), mtu, Section.NODES.id(name), (node.network,))
         elif isinstance(node, Uplink):
             untagged = [node.network] if node.network else []
-            carried = tuple(dict.fromkeys([*untagged, *node.trunk]))
+            carried = without_duplicates([*untagged, *node.trunk])
             mtu = max((topology.networks[network].mtu for network in carried), default=0)
             for device in node.interfaces:
                 yield RequiredMtu(("", device), mtu, Section.NODES.id(name), carried)

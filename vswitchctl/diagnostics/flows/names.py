@@ -20,6 +20,7 @@ from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, 
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name
 from vswitchctl.model.views.tokens import CALLER
 from vswitchctl.pipeline.flow_descriptions import Names
+from vswitchctl.runtime.differences import look_up_each, without_none
 from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 from vswitchctl.topology.queries.number_holders import HostZones, holder_of, networks_by_tag
@@ -68,8 +69,8 @@ class HostNames:
         If both hosts have a bridge with the same name, the second host's bridge is used.
         """
         ports = {key: spec for key, spec in self.ports.items() if key.bridge not in other.bridges}
-        ofports = {key: self.ofports[key] for key in ports if key in self.ofports}
-        towards = {key: self.towards[key] for key in ports if key in self.towards}
+        ofports = look_up_each(self.ofports, ports)
+        towards = look_up_each(self.towards, ports)
         return replace(
             self,
             bridges={**self.bridges, **other.bridges},
@@ -262,7 +263,7 @@ class HostNames:
     def zone_holders(self) -> Mapping[int, Holder]:
         """Map each conntrack zone of this host's endpoints and routers to the holder of its connections."""
         holders = {zone: self._zones.holder(zone, self.installed) for zone in self._zones.present}
-        return {zone: holder for zone, holder in holders.items() if holder is not None}
+        return without_none(holders)
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
         """Find the interface that uses a conntrack zone on the host of a bridge, or return None.

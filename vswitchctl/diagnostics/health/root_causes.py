@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from vswitchctl.runtime.grouping import group_by
+
 if TYPE_CHECKING:
     from vswitchctl.model.views.health import HealthView
 
@@ -27,10 +29,7 @@ FLAPS: Final = " flaps"
 
 def group_by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
     """Group faults by their cause."""
-    faults_by_cause: dict[str, list[HealthView]] = {}
-    for fault in faults:
-        faults_by_cause.setdefault(fault.cause, []).append(fault)
-    return faults_by_cause
+    return group_by(faults, lambda fault: fault.cause)
 
 
 def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:

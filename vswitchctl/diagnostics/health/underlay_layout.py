@@ -19,6 +19,7 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import uplink_cause
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.queries.infrastructure import infrastructure
 
 
@@ -90,7 +91,7 @@ def layout_of(topology: Topology, home: str) -> Layout:
         return Layout(uplinks={}, places={}, addresses={})
     infrastructure_nodes = index_nodes(topology).infrastructure
     switches = remote_switches(topology)
-    places = {name: place for name, place in placement(topology).items() if name in infrastructure_nodes}
+    places = only_keys(placement(topology), infrastructure_nodes)
     uplinks = {}
     for link in topology.links:
         for name, bridge in link.ways:  # `ways` has the two ends of the link in both orders.

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from typing import TypeVar
 
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, list_layouts, read_switch
@@ -17,13 +16,12 @@ from vswitchctl.model.state.link_verdicts import Symptom, Verdict
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.graph.physical_lans import networks_of
 from vswitchctl.topology.graph.splits import networks_with_detour
 from vswitchctl.topology.queries.infrastructure import infrastructure
 from vswitchctl.topology.similar_names import list_some
-
-_Item = TypeVar("_Item")
 
 UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], Fault]
 
@@ -106,17 +104,13 @@ def uplink_view(uplink: UplinkPlace) -> partial[Fault]:
         entity=uplink.entity,
         kind="bond" if uplink.node.bonded else "uplink",
         name="+".join(uplink.node.interfaces),
-        ports=_without_duplicates([uplink.device_port.name, uplink.port.name]),
-        networks=_without_duplicates(networks),
+        ports=without_duplicates([uplink.device_port.name, uplink.port.name]),
+        networks=without_duplicates(networks),
         cause=uplink.cause,
     )
 
 
 def uplink_blocks(uplink: UplinkPlace) -> tuple[Blockage, ...]:
     """Return the bridge ports that cannot forward traffic while the uplink is down."""
-    ports = _without_duplicates([uplink.port, uplink.device_port])
+    ports = without_duplicates([uplink.port, uplink.device_port])
     return tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports)
-
-
-def _without_duplicates(items: Iterable[_Item]) -> tuple[_Item, ...]:
-    return tuple(dict.fromkeys(items))

@@ -13,6 +13,7 @@ from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Topology, Vm, link_name
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.joined_nics import effective
 
@@ -67,7 +68,7 @@ def expected_interfaces(stored: Stored, host: str) -> list[ExpectedInterface | R
     if not vms:
         return []
     local_nodes = nodes_at(stored, host)
-    local_vms = {name: vm for name, vm in vms.items() if name in local_nodes}
+    local_vms = only_keys(vms, local_nodes)
     return [*_interfaces(stored, local_vms), *_refused_nics(stored, local_vms)]
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.runtime.differences import only_keys
 
 
 class _NicState(NamedTuple):
@@ -74,7 +75,7 @@ class VmHistory(Watcher):
         self._started = {nic_state: self._started.get(nic_state, now) for nic_state in running_nics}
         self._domains = domains
         macs = {nic_state.mac for nic_state in running_nics} if self._former_addresses else set()
-        self._former_addresses = {mac: old for mac, old in self._former_addresses.items() if mac in macs}
+        self._former_addresses = only_keys(self._former_addresses, macs)
 
     def _record_reservations(self, before: Pass, after: Pass) -> None:
         for namespace, old in before.desired.services.items():

@@ -15,6 +15,7 @@ from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Node, PortGroup, Uplink, Vm, link_name
 from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.joined_nics import effective
 
 
@@ -51,7 +52,7 @@ def node_views(stored: Stored, worst: StatusOf) -> Iterator[NodeView]:
             domain=domains.get(name, ""),
             joined=name not in stored.declared.nodes,
             devices=_devices(node),
-            networks=tuple(dict.fromkeys(_networks(node))),
+            networks=without_duplicates(_networks(node)),
             addresses=tuple(address for interface in interfaces.values() for address in interface.ip),
             status=status,
             reason=reason,

@@ -14,6 +14,7 @@ from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import EntityStatus
 from vswitchctl.model.views.map import MapInterface, MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.topology import TopologyDetail
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.physical_lans import lans_of, networks_of
 from vswitchctl.topology.graph.tiers import places_of
 from vswitchctl.topology.queries.routing import router_of
@@ -74,10 +75,10 @@ def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], hos
             kind=node.kind,
             host=node_host,
             tenant=getattr(node, "tenant", ""),
-            networks=tuple(dict.fromkeys(networks)),
+            networks=without_duplicates(networks),
             addresses=tuple(addresses),
             macs=tuple(map(topology.endpoint_mac, ends)),
-            acls=tuple(dict.fromkeys(acls)),
+            acls=without_duplicates(acls),
             interfaces=ends,
             attachments=tuple(
                 MapInterface(

@@ -19,6 +19,7 @@ from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, si
 from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts
+from vswitchctl.runtime.differences import only_keys
 
 _Labels = tuple[str, ...]
 
@@ -82,9 +83,7 @@ class Sums:
     def _remember_readings(self, names: HostNames, counts: Counts) -> None:
         """Keep the latest reading of each bridge, even if it is an older one, and forget deleted bridges."""
         latest = {**self._last_readings, **counts}
-        self._last_readings = {
-            bridge: reading for bridge, reading in latest.items() if bridge in names.bridges
-        }
+        self._last_readings = only_keys(latest, names.bridges)
 
 
 def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:

@@ -46,6 +46,7 @@ from vswitchctl.pipeline.tables import FLOOD, GATEWAY, NAT_FRAGMENTS, PORT_SECUR
 from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_trace, vlan_of
 from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.differences import without_keys
 
 POLL_INTERVAL = 1.0
 """A live trace waits this many seconds between two dumps of the datapath's flow cache."""
@@ -314,7 +315,7 @@ def headers_of_drop(dropping: DroppingFlow, traced: Traced) -> Headers:
 
     If only some bits of a header are known, the header has the form VALUE/MASK.
     """
-    fields = {name: text for name, text in headers(traced.flow).items() if name not in _HIDDEN_FIELDS}
+    fields = without_keys(headers(traced.flow), _HIDDEN_FIELDS)
     if dropping.kind == "netdev":  # The userspace datapath reports complete header values, without masks.
         return fields
     skipped = wildcarded(dropping.flow.key)

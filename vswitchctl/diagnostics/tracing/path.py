@@ -65,6 +65,7 @@ from vswitchctl.pipeline.trace_text import (
     parse_trace,
     uses_own_group,
 )
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.paths import LinkIndex
 
 Appctl = Callable[..., str]
@@ -479,7 +480,7 @@ class Walker:
         if fork.table in TRANSLATED_TABLES:
             # The NAT simulation of `ofproto/trace` does not work for reply packets.
             # Restore the packet's original addresses and ports, and apply NAT here instead.
-            fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
+            fields |= only_keys(self._packet.fields, TRANSLATED_FIELDS)
             translation = self._translation(fork, zone, fields, offset)
             if self._meets_obstacle(fork, zone, fields, translation, offset + fork.step):
                 return

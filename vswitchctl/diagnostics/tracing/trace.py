@@ -74,6 +74,7 @@ from vswitchctl.pipeline.tables import ACL_TO, FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.endpoint_routes import find_route
@@ -533,7 +534,7 @@ def _describe_walk(
             for lookup in walk.asked
         ),
         fault=None if decision.loss is None else fault_view(decision.loss.fault),
-        unresolved=tuple(dict.fromkeys(walk.unresolved)),
+        unresolved=without_duplicates(walk.unresolved),
         stages=with_hops(stages, walk, shown_steps),
     )
 

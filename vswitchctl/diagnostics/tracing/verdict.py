@@ -30,6 +30,7 @@ from vswitchctl.pipeline.tables import (
     ROUTE,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.runtime.differences import without_keys
 
 
 class Destination(NamedTuple):
@@ -154,7 +155,7 @@ class Judge(FlowOrigins):
             end_loss = losses.before_end(end)
             if end_loss is not None:
                 losses_by_end[end] = end_loss
-        still_reached = {end: step for end, step in walk.reached.items() if end not in losses_by_end}
+        still_reached = without_keys(walk.reached, losses_by_end)
         with_faults = self.judge(replace(walk, reached=still_reached), packet, source, to, goal)
         if with_faults.verdict in ("delivered", "answered"):
             return with_faults

@@ -19,6 +19,7 @@ from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
+from vswitchctl.runtime.differences import without_keys
 
 
 def run_switch_commands(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
@@ -68,7 +69,7 @@ class Switches:
             list(threads.map(load_host, node_by_host.keys(), node_by_host.values()))
         names = hosts.names
         unavailable_nodes = {node for node, place in self._host_by_node.items() if place in self._unavailable}
-        bridges = {name: spec for name, spec in names.bridges.items() if name not in unavailable_nodes}
+        bridges = without_keys(names.bridges, unavailable_nodes)
         self.names = replace(names, bridges=bridges)
 
     @property

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why
+from vswitchctl.runtime.grouping import without_duplicates
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 """The reasons to skip a test packet: its sender has no suitable address, route or next hop."""
@@ -77,7 +78,7 @@ def choose_sample(
 
 
 def _first_distinct(packets: Iterable[SampledPacket], limit: int) -> tuple[SampledPacket, ...]:
-    return tuple(dict.fromkeys(packets))[:limit]
+    return without_duplicates(packets)[:limit]
 
 
 def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:

@@ -39,6 +39,7 @@ from vswitchctl.drivers.dnsmasq.protection import protect
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.resources import Owner, ServiceSpec
+from vswitchctl.runtime.differences import without_keys
 
 KEEPER_RESTART_INTERVAL: Final = 10.0
 """The keeper, which supervises dnsmasq, is restarted at most once in this many seconds."""
@@ -90,7 +91,7 @@ class ServiceDriver:
                 Instance(self._directory / namespace).remove()
         self._namespaces -= obsolete
         self._protected -= obsolete
-        self._running = {name: spec for name, spec in self._running.items() if name not in obsolete}
+        self._running = without_keys(self._running, obsolete)
         if not self._namespaces:
             stop_keeper(self._directory)
             RestartLog(self._directory).file.unlink(missing_ok=True)

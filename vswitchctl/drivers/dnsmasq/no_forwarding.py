@@ -25,6 +25,7 @@ from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.drivers.through_host.routes import RTMSG, dump_request
 from vswitchctl.drivers.through_host.routing_rules import FRA_IIFNAME, FRA_PRIORITY, FRA_PROTOCOL, FRA_TABLE
+from vswitchctl.runtime.differences import without_keys
 
 RULE_PRIORITY: Final = 1
 """The priority of the blackhole routing rule. Only the kernel's `local` rule comes before it."""
@@ -113,7 +114,7 @@ def _read_rules(channel: Channel) -> list[_Rule]:
     rules = []
     for body in channel.dump_by(dump_request(rtnl.RTM_GETRULE, bytes(RTMSG.size))):
         listed = attributes(body, RTMSG.size)
-        selectors = {number: value for number, value in listed.items() if number not in _ALWAYS_LISTED}
+        selectors = without_keys(listed, _ALWAYS_LISTED)
         rules.append(_Rule._make((*RTMSG.unpack_from(body), selectors)))
     return [rule for rule in rules if rule.table != RT_TABLE_LOCAL]
 

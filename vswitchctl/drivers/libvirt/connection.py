@@ -28,6 +28,7 @@ from vswitchctl.drivers.libvirt.network_reader import NetworkReader
 from vswitchctl.drivers.libvirt.reader_pool import ReaderPool
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
@@ -455,10 +456,7 @@ class Connection:
         from the cache. For a partial reload, it is None.
         """
         cached = self.cache.domains
-        if all_names is None:
-            domains = dict(cached)
-        else:
-            domains = {uuid: cached[uuid] for uuid in all_names if uuid in cached}
+        domains = dict(cached) if all_names is None else look_up_each(cached, all_names)
         if self._readers is None:
             return self.cache
         results, pending = self._readers.read(uuids)

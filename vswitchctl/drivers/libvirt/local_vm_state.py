@@ -15,6 +15,7 @@ from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.vms import Belonging
+from vswitchctl.runtime.grouping import without_duplicates
 
 SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi", "iscsi-direct", "vstorage"})
 """The types of libvirt storage pools whose volumes other hosts can also access."""
@@ -77,7 +78,7 @@ def find_local_items(domain: Any, destination: Callable[[], Any]) -> tuple[Local
     items += [
         LocalItem("secrets", f"secret {item}") for item in secrets if not _has_secret(destination, item)
     ]
-    return tuple(dict.fromkeys(items))
+    return without_duplicates(items)
 
 
 def has_emulated_tpm(domain: Any) -> bool:

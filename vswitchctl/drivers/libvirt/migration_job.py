@@ -12,6 +12,7 @@ import libvirt
 from vswitchctl.drivers.libvirt.migration_ports import firewall_remedy
 from vswitchctl.errors import Aborted, Unreachable, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import scaled
 
 PROGRESS_SECONDS: Final = 0.25
@@ -269,4 +270,4 @@ def _parameters(request: MigrationRequest) -> dict[str, Any]:
         # Set the bandwidth limit for post-copy too, because libvirt limits that phase separately.
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH_POSTCOPY: request.bandwidth if request.post_copy else None,
     }
-    return {name: value for name, value in parameters.items() if value is not None}
+    return without_none(parameters)

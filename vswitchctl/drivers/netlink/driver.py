@@ -37,6 +37,7 @@ from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import scaled
 
 # The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe. All other event
@@ -394,9 +395,7 @@ class NetlinkDriver:
         Watching the directory is not enough, because a namespace's file exists before the mount and may
         remain after the unmount.
         """
-        mounted = {
-            name: identity for name, identity in kernel.named_namespaces().items() if identity is not None
-        }
+        mounted = without_none(kernel.named_namespaces())
         open_namespaces = {
             name: channel.identity for name, channel in self._host.channels.items() if name != ROOT
         }

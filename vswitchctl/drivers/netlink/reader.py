@@ -45,7 +45,7 @@ from vswitchctl.model.state.resources import (
     VethSpec,
     parse_owner,
 )
-from vswitchctl.runtime.differences import replaced_keys
+from vswitchctl.runtime.differences import look_up_each, replaced_keys
 from vswitchctl.runtime.memo import function_cache
 
 
@@ -369,7 +369,7 @@ def _devices_with_addresses(root: Contents, host_devices: Iterable[Link]) -> Ite
     """
     empty = frozenset[str]()
     links = {link.index: link for link in host_devices}
-    links |= {index: root.by_index[index] for index in root.global_addresses if index in root.by_index}
+    links |= look_up_each(root.by_index, root.global_addresses)
     peers = _peers(root, links)
     for link in links.values():
         device = Device(

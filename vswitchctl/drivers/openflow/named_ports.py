@@ -18,6 +18,7 @@ from vswitchctl.model.state.resources import (
     PortKey,
     PortQueue,
 )
+from vswitchctl.runtime.differences import look_up_each
 
 Progress = Callable[[int], None]
 
@@ -102,7 +103,7 @@ class NamedPorts:
         This driver never creates ports, so it need not wait for numbers to be assigned.
         """
         ofports = self.read().ofports
-        return {key: ofports[key] for key in keys if key in ofports}
+        return look_up_each(ofports, keys)
 
     def wait_applied(self, timeout: float) -> bool:
         """Return True immediately. This driver does not use OVSDB, so it has no transactions to wait for."""

@@ -11,6 +11,7 @@ from typing import Any, Final
 from vswitchctl.drivers.ovsdb.port_qos import optional_value
 from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.resources import BondSpec
+from vswitchctl.runtime.differences import without_keys
 
 LACP: Final = {"lacp-time": "fast", "lacp-fallback-ab": "true"}
 """The LACP settings of a bond, stored in Port.other_config.
@@ -23,7 +24,7 @@ support LACP, the bond keeps working in active-backup mode.
 def set_bond(row: Any, bond: BondSpec | None) -> None:
     """Write the bond settings to a Port row, or clear them if `bond` is None."""
     uses_lacp = bond is not None and bond.lacp != "off"
-    other_settings = {key: value for key, value in row.other_config.items() if key not in LACP}
+    other_settings = without_keys(row.other_config, LACP)
     wanted = {**other_settings, **(LACP if uses_lacp else {})}
     if row.other_config != wanted:
         row.other_config = wanted

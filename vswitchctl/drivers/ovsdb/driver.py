@@ -36,6 +36,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.resources import ObservedOvs, PortKey, PortQueue
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.runtime.memo import Latest, Steady
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import UNIX
@@ -229,7 +230,7 @@ class OvsdbDriver:
             if not self._database.wait_past(seqno, deadline):
                 break
         ofports = self._current_snapshot().observed.ofports
-        return {key: ofports[key] for key in keys if key in ofports}
+        return look_up_each(ofports, keys)
 
     def _have_ofports_or_errors(self, keys: Collection[PortKey]) -> bool:
         observed = self._current_snapshot().observed

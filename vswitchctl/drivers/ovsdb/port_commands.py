@@ -24,6 +24,7 @@ from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
 from vswitchctl.drivers.ovsdb.vifs import adopt_libvirt_port, restore_libvirt_port, set_vif
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
+from vswitchctl.runtime.differences import without_keys
 
 
 class DeletePortCommand(ChangeCommand):
@@ -39,11 +40,7 @@ class DeletePortCommand(ChangeCommand):
         if bridge is not rows.bridges.get(key.bridge) or bridge is None:
             return
         self.require_owned(row, f"port '{key.name}'")
-        remaining = {
-            name: bridge_row
-            for name, bridge_row in rows.bridges.items()
-            if name not in rows.bridges_to_delete
-        }
+        remaining = without_keys(rows.bridges, rows.bridges_to_delete)
         former_bridge = restore_libvirt_port(row, bridge, remaining)
         if former_bridge is not None:
             rows.ports[key.name] = (row, former_bridge)

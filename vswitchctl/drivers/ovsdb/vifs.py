@@ -13,6 +13,7 @@ from typing import Any
 from vswitchctl.drivers.ovsdb.port_qos import optional_value, row_owner
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
+from vswitchctl.runtime.differences import without_keys
 
 # The keys that vswitchctl adds to the external_ids of a VM's interface (ovs-vswitchd.conf.db(5)). DOMAIN_KEY
 # stores the VM's name in libvirt. FORMER_KEY stores the port's original bridge and VLAN, so that they can be
@@ -108,9 +109,7 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
         return None
     for marked_row in (row, interface):
         managed_keys = (OWNER_KEY, DOMAIN_KEY, FORMER_KEY)
-        marked_row.external_ids = {
-            key: value for key, value in marked_row.external_ids.items() if key not in managed_keys
-        }
+        marked_row.external_ids = without_keys(marked_row.external_ids, managed_keys)
     qos = optional_value(row.qos)
     if qos is not None and row_owner(qos) is not None:
         row.qos = []

@@ -36,6 +36,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.reconcile.workers import PassWorker
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.dns_names import closed_subnets
@@ -217,7 +218,7 @@ class RevokedConnections(PassWorker):
         """Block the connections that the ACLs deny. `zones` maps the zones to search to their interfaces."""
         snapshot = self._read_inputs()
         # A zone that no flow has used, as for a VM that has never run here, is flushed before its first use.
-        zones = {zone: end for zone, end in zones.items() if zone in snapshot.holders.zones}
+        zones = only_keys(zones, snapshot.holders.zones)
         if not zones:
             return
         for datapath, bridge in bridge_by_datapath(snapshot.last_pass.desired.ovs.bridges).items():

@@ -9,6 +9,7 @@ from vswitchctl.features.dhcp import option_encoding as option
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, Reply
 from vswitchctl.model.document.dhcp import ClientDhcp
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, router_of
@@ -47,7 +48,7 @@ class GuestNetwork:
         # The routes alternate destinations and next hops, and replace the option with the routers (RFC 3442).
         next_hops = _items(reply, option.ROUTES)[1::2] or _items(reply, option.ROUTER)
         dns_servers = _items(reply, option.DNS_SERVERS) or servers
-        return GuestSettings(subnet, tuple(dict.fromkeys(next_hops)), dns_servers)
+        return GuestSettings(subnet, without_duplicates(next_hops), dns_servers)
 
 
 def guest_networks(topology: Topology) -> dict[str, GuestNetwork]:

@@ -14,6 +14,7 @@ from vswitchctl.model.state.host_quota import MAX_PUBLISHED_ADDRESSES
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.dns_names import names_by_acl
 
@@ -71,7 +72,7 @@ class PublishedAddresses(HostSetting[Owner, Addresses]):
     def apply(
         self, difference: Mapping[Owner, Addresses | None], inputs: SettingInputs
     ) -> dict[Owner, Problem]:
-        items = {owner: addresses for owner, addresses in difference.items() if addresses is not None}
+        items = without_none(difference)
         addresses = next(iter(items.values()), ())
         if addresses or self._store.has_published_addresses():
             self._store.publish_addresses(addresses[:MAX_PUBLISHED_ADDRESSES])

@@ -30,6 +30,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.reconcile.workers import PassWorker, query
+from vswitchctl.runtime.differences import only_keys
+from vswitchctl.runtime.grouping import group_by
 
 
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
@@ -182,9 +184,7 @@ class Elector(PassWorker):
         """Publish the elections, and return the seconds until a timer ends."""
         intent = snapshot.last_pass.views
         all_seats = list(list_seats(intent, self._loop.host))
-        seats_by_topology: dict[str, list[Seat]] = {}
-        for seat in all_seats:
-            seats_by_topology.setdefault(seat.uplink.topology, []).append(seat)
+        seats_by_topology = group_by(all_seats, lambda seat: seat.uplink.topology)
         now = time.monotonic()
         bridges = {seat.uplink.port.bridge for seat in all_seats}
         connected = snapshot.fact(_sessions) & bridges
@@ -199,7 +199,7 @@ class Elector(PassWorker):
         self._is_first_update = False
         self._connected_bridges = connected
         keys = {seat.key for seat in all_seats}
-        self._timers = {key: timers for key, timers in self._timers.items() if key in keys}
+        self._timers = only_keys(self._timers, keys)
         self._loop.submit(ELECTIONS, {**LISTEN_FIRST, **elections})
         self._file.save(elections)
         deadlines = list[float]()

@@ -25,6 +25,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Blockage, Health, host_cause, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import pair, wires
@@ -116,9 +117,7 @@ class VlanObserver:
         self._has_replied |= {key for key, replied in results.items() if replied}
         # Forget the paths that are no longer probed.
         self._has_replied &= {path.key for path in paths}
-        by_uplink = defaultdict[tuple[str, str], list[VlanPath]](list)
-        for path in paths:
-            by_uplink[path.uplink.topology, path.uplink.name].append(path)
+        by_uplink = group_by(paths, lambda path: (path.uplink.topology, path.uplink.name))
         verdicts = self._loop.snapshot().verdicts
         for (topology, _), uplink_paths in by_uplink.items():
             uplink = uplink_paths[0].uplink

@@ -11,6 +11,7 @@ from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.paths import wires
 
 
@@ -24,7 +25,7 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[Wa
     if not separate_uplinks:
         return
     for network, lans in wires(topology).lans.items():
-        new_lan_of = {uplink: lan for uplink, lan in lans.items() if uplink in separate_uplinks}
+        new_lan_of = only_keys(lans, separate_uplinks)
         uplinks_per_lan = Counter(new_lan_of.values())
         joined = sorted(uplink for uplink, lan in new_lan_of.items() if uplinks_per_lan[lan] > 1)
         if joined:

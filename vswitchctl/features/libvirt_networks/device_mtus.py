@@ -24,7 +24,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
-from vswitchctl.runtime.differences import only_keys
+from vswitchctl.runtime.differences import only_keys, without_keys
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
@@ -137,7 +137,7 @@ class DeviceMtus(HostSetting[str, Mtu]):
         return max(mtu.size, original_size)
 
     def _forget_originals(self, released: set[str]) -> None:
-        self._replace_originals({name: old for name, old in self._originals.items() if name not in released})
+        self._replace_originals(without_keys(self._originals, released))
 
     def _replace_originals(self, originals: dict[str, _Original]) -> None:
         """Replace the original MTUs, and save them if they have changed."""

@@ -23,6 +23,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, SwitchNat
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.nat import (
@@ -345,7 +346,7 @@ def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat
 @step(routing_plan, ZONES, compare=True)
 def _router_zones(plan: ForwardingPlan, zones: Mapping[str, int]) -> dict[str, int]:
     entities = [Section.ROUTERS.id(name) for name in plan.topology.routers]
-    return {entity: zones[entity] for entity in entities if entity in zones}
+    return look_up_each(zones, entities)
 
 
 @step(routing_plan, _router_zones)

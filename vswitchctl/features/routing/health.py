@@ -27,6 +27,7 @@ from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import Blockage, Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.queries.routing import next_hop_network
 
 
@@ -92,7 +93,7 @@ def judge_next_hops(
                 reason=_symptom(probe, name, host),
                 remedy=_remedy(topology, probe, name),
                 cause=f"next-hop:{owner.topology}/{probe.network}:{name}",
-                explained_by=tuple(dict.fromkeys(_explanations(topology, probes, host))),
+                explained_by=without_duplicates(_explanations(topology, probes, host)),
                 blocks=(Blockage(network=probe.network, next_hop=name),),
             )
 

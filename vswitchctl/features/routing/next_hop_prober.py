@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
@@ -14,6 +13,8 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.flow import FlowKey, cookie
 from vswitchctl.model.switch import NextHopProbe
+from vswitchctl.runtime.differences import without_keys
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.runtime.time_scale import scaled
 
@@ -97,9 +98,7 @@ def probe_next_hops(
     probes: Collection[NextHopProbe], openflow_of: Callable[[str], OpenFlowDriver]
 ) -> tuple[set[Address], dict[str, Unreachable]]:
     """Probe all next hops at once. Return the next hops that replied, and an error per unreachable bridge."""
-    probes_by_bridge: dict[str, list[NextHopProbe]] = defaultdict(list)
-    for probe in probes:
-        probes_by_bridge[probe.bridge].append(probe)
+    probes_by_bridge = group_by(probes, lambda probe: probe.bridge)
     bridges: dict[str, _BridgeProbes] = {}
     errors: dict[str, Unreachable] = {}
     for name, own_probes in probes_by_bridge.items():
@@ -117,7 +116,7 @@ def probe_next_hops(
         if next_request <= now < began + PROBE_TIMEOUT:
             next_request = now + PROBE_INTERVAL
             errors |= _send_requests(bridges)
-            bridges = {name: bridge for name, bridge in bridges.items() if name not in errors}
+            bridges = without_keys(bridges, errors)
         # Poll, because Open vSwitch does not report counter changes.
         next_poll = min(now + interval, deadline)
         if next_request > now:  # Wake up in time for the next round of requests.

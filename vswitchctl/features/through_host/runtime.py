@@ -26,6 +26,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, exits_on, find_exits
@@ -120,7 +121,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
     def apply(
         self, difference: Mapping[Owner, HostExit | None], inputs: SettingInputs
     ) -> dict[Owner, Problem]:
-        items = {owner: item for owner, item in difference.items() if item is not None}
+        items = without_none(difference)
         self._applied = None
         if not items:
             self._stop()

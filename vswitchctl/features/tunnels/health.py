@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -37,6 +36,8 @@ from vswitchctl.model.state.link_verdicts import Symptom
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, host_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.differences import look_up_each
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.failed_tunnels import without_holds
 from vswitchctl.topology.graph.mtu import tunnel_overhead
@@ -111,7 +112,7 @@ class TunnelGroup:
         A port that has never been up counts as failed only if its startup has timed out (`overdue`).
         """
         self.is_known = ovs is not None
-        down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
+        down = {} if ovs is None else look_up_each(ovs.down, self.ports)
         self.failed = [port for port, has_worked in down.items() if has_worked or port in overdue]
         self.starting = [port for port, has_worked in down.items() if not has_worked]
 
@@ -227,9 +228,7 @@ def judge_tunnels(
     host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]
 ) -> Iterator[Fault]:
     """Yield the health of each group of tunnels. `replies` maps peer addresses to ping results."""
-    by_place = defaultdict[str, list[TunnelGroup]](list)
-    for group in groups:
-        by_place[group.place].append(group)
+    by_place = group_by(groups, lambda group: group.place)
     for place, own_groups in by_place.items():
         has_many_peers = len({group.peer for group in own_groups}) > 1
         is_cut_off = has_many_peers and all(group.failed for group in own_groups)

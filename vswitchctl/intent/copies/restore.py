@@ -42,6 +42,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.pki.text_keys import TextKeys
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.settings import Settings
 
 TOPOLOGY: Final = tables.TOPOLOGY.name
@@ -158,9 +159,7 @@ class _Plan:
 
     def operations(self) -> Iterator[Operation]:
         yield from self._guards()
-        yield from replace_operations(
-            {name: rows for name, rows in self.adopted_rows.items() if name not in KEPT_TABLES}
-        )
+        yield from replace_operations(without_keys(self.adopted_rows, KEPT_TABLES))
         yield delete_rows(tables.CLUSTER_RECORD, kind=tables.ACCEPTED_WARNING)
         for row in self.adopted_rows[tables.CLUSTER_RECORD].values():
             if row["kind"] == tables.ACCEPTED_WARNING:

@@ -37,6 +37,7 @@ from vswitchctl.intent.topologies.tables import (
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Node, Topology
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.memo import same
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
@@ -147,7 +148,7 @@ def _update_topology(
     if _only_endpoints_differ(changed.get("nodes"), topology.nodes):
         # The nodes themselves are already validated. Only the names of the new nodes still need a check.
         nodes = changed.pop("nodes")
-        added = {name: node for name, node in nodes.items() if name not in topology.nodes}
+        added = without_keys(nodes, topology.nodes)
         Topology.model_validate({"name": attributes["name"], "nodes": added}, context=STORED)
         topology = topology.model_copy(update={"nodes": nodes})
     validated = Topology.model_validate({"name": attributes["name"], **changed}, context=STORED)

@@ -42,6 +42,7 @@ from vswitchctl.intent.topologies.tables import (
 )
 from vswitchctl.model.state.intent import NO_PLACES, Places, PortNumbers, Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.memo import Latest, Steady
 
 T = TypeVar("T")
@@ -455,10 +456,7 @@ def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
     For example, `nodes` maps to the columns `bridges`, `vms` and others. All rows of one attribute share a
     single sort order.
     """
-    result: dict[str, list[ChildColumn]] = {}
-    for held in table.holds:
-        result.setdefault(held.attribute, []).append(held)
-    return result
+    return group_by(table.holds, lambda held: held.attribute)
 
 
 def reuse_positions(part: Part, stored: Part | None) -> None:

@@ -19,6 +19,7 @@ from vswitchctl.model.document.value_types import (
     names_joined_vm,
 )
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, PROTOCOLS_WITH_PORTS
+from vswitchctl.runtime.differences import without_none
 
 # These limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
 MAX_RULES = 1000
@@ -216,7 +217,7 @@ class Peer(ClosedModel):
             "dns": ", ".join(self.dns) if self.dns else None,
             "outside": "outside" if self.outside else None,
         }
-        return {name: value for name, value in values_by_key.items() if value is not None}
+        return without_none(values_by_key)
 
 
 AnyPeer = Annotated[Peer, BeforeValidator(expand_peer)]

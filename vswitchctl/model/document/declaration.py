@@ -15,6 +15,7 @@ from pydantic import BaseModel, Field
 from pydantic.fields import FieldInfo
 
 from vswitchctl.model.document.spellings import ONE_OR_MANY
+from vswitchctl.runtime.grouping import without_duplicates
 
 Model = type[BaseModel]
 
@@ -153,4 +154,4 @@ def nested_models(model: Model) -> tuple[Model, ...]:
     for declared in declared_keys(model).values():
         for child in declared.models:
             models += nested_models(child)
-    return tuple(dict.fromkeys(models))
+    return without_duplicates(models)

@@ -43,6 +43,7 @@ from vswitchctl.model.document.value_types import (
     Vlan,
 )
 from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.runtime.grouping import without_duplicates
 
 UID_MAX = 2**32 - 2
 """The highest valid user ID. The value 2**32 - 1 (-1) means no user; see credentials(7)."""
@@ -282,7 +283,7 @@ class Vm(Placed):
     @property
     def nics(self) -> tuple[str, ...]:
         """Return the MAC address of each NIC of the VM. VLAN interfaces count as their parent NIC."""
-        return tuple(dict.fromkeys(map(nic_of, self.interfaces)))
+        return without_duplicates(map(nic_of, self.interfaces))
 
 
 def may_move(node: object) -> TypeGuard[Vm | Namespace]:

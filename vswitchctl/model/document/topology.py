@@ -50,6 +50,7 @@ from vswitchctl.model.document.value_types import (
 from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.runtime.differences import without_keys
 
 MAX_TRUNK_INTERFACES = 20_000
 """The maximum number of VLAN interfaces that `trunk: all` may generate in one topology."""
@@ -131,7 +132,7 @@ def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespa
             is_carried = network.tenant == node.tenant and network.vlan is not None
             if is_carried and network_name not in declared_networks:
                 generated[f"{name}.{network.vlan}"] = Interface(network=network_name, port_security=False)
-    added = {name: interface for name, interface in generated.items() if name not in node.interfaces}
+    added = without_keys(generated, node.interfaces)
     if not added:
         return node
     return node.model_copy(update={"interfaces": {**node.interfaces, **added}})

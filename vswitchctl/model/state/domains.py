@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.runtime.differences import only_keys
 
 BYPASS_REASONS: Mapping[str, str] = {
     "hostdev": "the VM uses a device of the host directly (PCI passthrough or SR-IOV)",
@@ -301,7 +302,7 @@ class VmFacts:
         if not domains:
             return VmFacts()
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}
-        unread = {name: reason for name, reason in self.unread.items() if name in domains}
+        unread = only_keys(self.unread, domains)
         # The names are needed only to explain why a VM is missing.
         all_exist = domains <= self.domains
         names = {} if all_exist else self.names

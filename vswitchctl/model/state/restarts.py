@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.time_scale import scaled
 
 RESTART_THRESHOLD: Final = 3
@@ -28,9 +29,7 @@ class Restart(NamedTuple):
 
 def restart_problems(restarts: Iterable[Restart], now: float) -> dict[str, tuple[str, str]]:
     """Return (problem, log file) for each process that keeps exiting or cannot be restarted."""
-    by_name: dict[str, list[Restart]] = {}
-    for restart in restarts:
-        by_name.setdefault(restart.process, []).append(restart)
+    by_name = group_by(restarts, lambda restart: restart.process)
     problems = {}
     for name, attempts in by_name.items():
         last = attempts[-1]

@@ -8,6 +8,7 @@ from enum import StrEnum
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.runtime.plurals import counted
 
 
@@ -86,7 +87,7 @@ def merge_interruptions(interruptions: Iterable[InterruptionView]) -> tuple[Inte
 def _merge(first: InterruptionView, second: InterruptionView) -> InterruptionView:
     update: dict[str, object] = {"hosts": tuple(sorted({*first.hosts, *second.hosts}))}
     if first.route:
-        connections = tuple(dict.fromkeys((*first.connections, *second.connections)))
+        connections = without_duplicates((*first.connections, *second.connections))
         update["connections"] = connections
         update["count"] = len(connections)
         update["message"] = describe_cut(first.kind, len(connections), first.route)

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridgeSpec, OvsState
 from vswitchctl.reconcile.passes import Outcome, Pass
+from vswitchctl.runtime.differences import only_keys
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -50,7 +51,7 @@ def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> P
 def _select_bridges(remote: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
     """Return the observed state of Open vSwitch, restricted to `bridges` and their ports."""
     owned = OvsState(
-        {name: spec for name, spec in remote.owned.bridges.items() if name in bridges},
+        only_keys(remote.owned.bridges, bridges),
         {key: spec for key, spec in remote.owned.ports.items() if key.bridge in bridges},
     )
     ofports = {key: number for key, number in remote.ofports.items() if key.bridge in bridges}

@@ -35,6 +35,7 @@ from vswitchctl.reconcile.remote.merged_passes import (
     restrict_to_declared,
 )
 from vswitchctl.reconcile.remote.switch_list_file import BridgesByTopology, KnownSwitches
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.memo import same
 from vswitchctl.runtime.time_scale import scaled
 
@@ -217,7 +218,7 @@ class RemoteSwitches(Watcher):
                 remote.switch = switch
                 remote.connections.reach(switch)
             self._update_topologies(place, remote, topologies)
-        unused = {place: remote for place, remote in self._remotes.items() if place not in wanted}
+        unused = without_keys(self._remotes, wanted)
         for place, remote in unused.items():
             self._update_topologies(place, remote, {})
             if not remote.bridges:  # The switch has been cleaned up.

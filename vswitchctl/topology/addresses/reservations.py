@@ -18,6 +18,7 @@ from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.model.topology import Topology
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.addresses.automatic import (
     NetworkAddresses,
     NoAddressLeft,
@@ -109,9 +110,7 @@ def with_free_addresses(
     in_use = set[tuple[str, str]]()
     for interface in before.endpoints().values():
         in_use.update((interface.network, strip_prefix_length(ip)) for ip in interface.ip)
-    idle_reserved = {
-        network_and_ip: mac for network_and_ip, mac in reserved.items() if network_and_ip not in in_use
-    }
+    idle_reserved = without_keys(reserved, in_use)
     declared_macs = set(map(topology.endpoint_mac, topology.endpoints()))
     of_declared_nics = [reservation for reservation in reservations if reservation.mac in declared_macs]
     restored = _find_addresses_to_restore(topology, before, of_declared_nics)

@@ -17,6 +17,7 @@ from pydantic import BaseModel
 from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, HostPort, Link, Namespace, Node, Topology, Vm
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
 from vswitchctl.topology.queries.dhcp import host_name
@@ -158,7 +159,7 @@ def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collect
     links = tuple(
         link for link, owner in zip(topology.links, new.link_owners, strict=True) if owner not in unaffected
     )
-    nodes = {name: node for name, node in topology.nodes.items() if name not in unaffected}
+    nodes = without_keys(topology.nodes, unaffected)
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
@@ -219,7 +220,7 @@ def _has_only_ordinary_keys(entity: BaseModel) -> bool:
 
 @cache
 def _other_defaults(model: type[BaseModel]) -> dict[str, Any]:
-    others = {name: key for name, key in model.model_fields.items() if name not in ORDINARY_KEYS}
+    others = without_keys(model.model_fields, ORDINARY_KEYS)
     return {name: key.get_default(call_default_factory=True) for name, key in others.items()}
 
 

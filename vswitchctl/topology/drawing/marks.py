@@ -22,6 +22,7 @@ from vswitchctl.model.topology import (
     Uplink,
     link_name,
 )
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.graph.tiers import Place, places_of
 
 PALETTE: Final = ("#0072B2", "#D55E00", "#009E73", "#AA4499", "#B8860B", "#56B4E9", "#882255", "#6A7B00")
@@ -135,9 +136,7 @@ class Drawing:
     @cached_property
     def rows(self) -> list[list[str]]:
         """Return the switches that have places in rows, beginning with the farthest from the endpoints."""
-        rows: dict[int, list[str]] = {}
-        for name in sorted(self.places, key=self.places.__getitem__):
-            rows.setdefault(self.places[name].tier, []).append(name)
+        rows = group_by(sorted(self.places, key=self.places.__getitem__), lambda name: self.places[name].tier)
         return list(rows.values())[::-1]
 
     def attached(self, switch: str) -> tuple[Attached, ...]:

@@ -20,6 +20,7 @@ from vswitchctl.model.document.links import link_id
 from vswitchctl.model.entity_id import Section, interface_id
 from vswitchctl.model.identifiers import with_link_number
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay, Topology, Uplink, link_name
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, STATUS_MARKS, Attached, Drawing, Status
 from vswitchctl.topology.queries.through_host import exit_uplinks
@@ -103,9 +104,7 @@ def _list_neighbours(drawing: Drawing, name: str) -> Iterator[Text]:
 def _draw_switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
     """Return a panel that lists the endpoints of a switch, grouped by network."""
     grid = Table.grid(padding=(0, 1))
-    groups: dict[str, list[Attached]] = {}
-    for attached in drawing.attached(name):
-        groups.setdefault(_network_of(drawing, attached), []).append(attached)
+    groups = group_by(drawing.attached(name), lambda attached: _network_of(drawing, attached))
     for network, members in groups.items():
         colour = drawing.network_colour(network)
         grid.add_row(Text(network or "trunk", style=f"bold {colour}"))

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import EndpointNode, Link, Topology
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.change_set import topology_change_set
 from vswitchctl.topology.editing.line_ends import BYTE_ORDER_MARK
@@ -121,7 +122,7 @@ def _file_part(stored: Topology, in_file: Topology) -> Topology:
         and node.standalone
         and not getattr(in_file.nodes.get(name), "standalone", False)
     }
-    nodes = {name: node for name, node in stored.nodes.items() if name not in outside}
+    nodes = without_keys(stored.nodes, outside)
     links = (link for link in stored.links if outside.isdisjoint(split_end(end).node for end in link.ends))
     return stored.model_copy(update={"nodes": nodes, "links": tuple(links)})
 

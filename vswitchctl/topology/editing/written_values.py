@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.editing.matching import as_list, find_origins, fingerprint
 from vswitchctl.topology.loading.marked_data import Path
 
@@ -47,7 +48,7 @@ def _carry_keys(written: dict[str, Any], old: dict[str, Any], new: dict[str, Any
             result[key] = value
     is_interfaces_of_node = len(path) == 3 and path[2] == "interfaces"
     if is_interfaces_of_node:  # Use their new order, which decides which one has the default route.
-        return {key: result[key] for key in new if key in result}
+        return look_up_each(result, new)
     return result
 
 

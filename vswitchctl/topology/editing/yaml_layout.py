@@ -13,6 +13,7 @@ from typing import Any, Final, Literal
 
 import yaml
 
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.editing.matching import as_list
 from vswitchctl.topology.formats.yaml_events import parse_events
 from vswitchctl.topology.formats.yaml_source import plain_value
@@ -192,7 +193,7 @@ def inherited_keys(mappings: Iterable[dict[str, Any]]) -> dict[str, Any]:
     """Return the keys that a merge key copies from several mappings. The first mapping wins."""
     keys: dict[str, Any] = {}
     for mapping in mappings:
-        keys |= {key: value for key, value in mapping.items() if key not in keys}
+        keys |= without_keys(mapping, keys)
     return keys
 
 

@@ -44,6 +44,8 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
 )
+from vswitchctl.runtime.differences import without_keys
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.equal_paths import Routes, share_traffic, switches_on_paths
 from vswitchctl.topology.graph.failed_tunnels import (
     FAILED_LINK_PENALTY,
@@ -115,13 +117,13 @@ class Forwarding:
         """Return all next hops from a switch to a destination. The hop of the first path comes first."""
         key = switch, destination
         if key in self.equal_hops:
-            return tuple(dict.fromkeys(self.equal_hops[key]))
+            return without_duplicates(self.equal_hops[key])
         return (self.next_hop[key],) if key in self.next_hop else ()
 
     def with_attached(self, attached: Mapping[str, str]) -> Forwarding:
         """Return a copy that lists the given endpoints and uplinks. Blocked uplinks are left out."""
         if self.blocked:
-            attached = {end: switch for end, switch in attached.items() if end not in self.blocked}
+            attached = without_keys(attached, self.blocked)
         return replace(self, attached=attached)
 
     def around(self, switch: str) -> Iterator[Neighbour]:

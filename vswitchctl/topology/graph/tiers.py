@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Topology
+from vswitchctl.runtime.differences import look_up_each
 
 Neighbours = Mapping[str, Set[str]]
 
@@ -50,7 +51,7 @@ def places_of(topology: Topology) -> dict[str, Place]:
         distances = _distances(fabric & leaves, neighbours)
         if _suits_rows(distances, neighbours):
             tiers |= distances
-    return _order_rows({name: tiers[name] for name in neighbours if name in tiers}, neighbours)
+    return _order_rows(look_up_each(tiers, neighbours), neighbours)
 
 
 def _order_rows(tiers: Mapping[str, int], neighbours: Neighbours) -> dict[str, Place]:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_yaml
@@ -207,7 +208,7 @@ def _shift_sources(
 
     The locations of the `edited` ACLs or groups are dropped. `added_lines` is negative after a deletion.
     """
-    updated = {entity: location for entity, location in sources.items() if entity not in edited}
+    updated = without_keys(sources, edited)
     if added_lines:
         for entity, location in updated.items():
             place = place_of_source(location)

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from vswitchctl.model.document.declaration import DeclaredKey, Model, declared_keys
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.topology import Topology
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.loading.marked_data import Path
 
 
@@ -42,7 +43,7 @@ def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
                 return Declarations(keys)
             if container is dict or isinstance(steps[0], int):
                 del steps[0]
-        models = tuple(dict.fromkeys(model for declared in keys for model in declared.models))
+        models = without_duplicates(model for declared in keys for model in declared.models)
         if has_kind and name == "nodes" and steps:
             node = NODE_KINDS.get(str(steps.pop(0)))
             if node is not None and (not steps or steps[0] in declared_keys(node)):

@@ -10,6 +10,7 @@ from vswitchctl.model.derived import derived
 from vswitchctl.model.document.dns_records import is_address
 from vswitchctl.model.state.dns_rules import covering_patterns
 from vswitchctl.model.topology import EndpointNode, Network, Topology
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.queries.assigned_addresses import possible_addresses
 from vswitchctl.topology.queries.dhcp import domain_of
 from vswitchctl.topology.queries.routing import router_of
@@ -87,9 +88,7 @@ def resolve_records(topology: Topology) -> dict[str, tuple[Record, ...]]:
             addresses: list[str] = []
             for target in targets:
                 addresses += _target_addresses(topology, network, target)
-            records.append(
-                Record(full_name(topology, network, name), network, tuple(dict.fromkeys(addresses)))
-            )
+            records.append(Record(full_name(topology, network, name), network, without_duplicates(addresses)))
         if records:
             resolved[network] = tuple(records)
     return resolved

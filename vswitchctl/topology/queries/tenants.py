@@ -26,6 +26,7 @@ from vswitchctl.model.topology import (
     Topology,
     link_name,
 )
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.queries.vm_references import tenant_of
 
 MAX_CACHED_TENANTS = 1024
@@ -97,9 +98,9 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
         networks=networks,
         nodes=nodes,
         links=links,
-        qos={name: qos for name, qos in topology.qos.items() if name in _named_qos(ends)},
-        groups={name: group for name, group in topology.groups.items() if name in groups},
-        acls={name: rules for name, rules in topology.acls.items() if name in acls},
+        qos=only_keys(topology.qos, _named_qos(ends)),
+        groups=only_keys(topology.groups, groups),
+        acls=only_keys(topology.acls, acls),
         routers={
             name: _hide_foreign_parts(router, networks, nodes)
             for name, router in topology.routers.items()

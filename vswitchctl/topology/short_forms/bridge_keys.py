@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
+from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, shown
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, Origin, copy_of, is_name
@@ -122,7 +123,7 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
         if device in names and device not in members:
             continue  # Skip a VLAN interface whose parent is also a VLAN interface.
         end = f"{node}:{device}"
-        interface_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
+        interface_keys = look_up_each(keys.of_interfaces, members)
         if device in names:
             device_key = interface_keys.get(device)
         else:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.placement import HOME
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
 from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
@@ -287,7 +288,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
             remedy = hint or "write 'hosts: all', or add the host to 'hosts' at the top of the file"
             expansion.report(host_origin, f"unknown host {shown(host)}", remedy)
             bridges.incomplete = True
-    return {host: host_origin for host, host_origin in listed.items() if host in bridges.hosts}
+    return only_keys(listed, bridges.hosts)
 
 
 def _connected_hosts(

@@ -24,6 +24,7 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import VM_ADMISSION
 from vswitchctl.reconcile.workers import DatabaseWorker
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.vms.recovery.address_probes import find_address_conflicts
@@ -186,9 +187,7 @@ class DuplicateVms(DatabaseWorker):
         self._update_once_assigned(vms)
         misplaced_uuids = {vm.domain.uuid for vm in misplaced}
         # A known conflict lasts as long as the VM is misplaced.
-        conflicts = {
-            uuid: text for uuid, text in self._admission.conflicts.items() if uuid in misplaced_uuids
-        }
+        conflicts = only_keys(self._admission.conflicts, misplaced_uuids)
         suspects = [vm for vm in self._select_plugged(misplaced) if vm.domain.uuid not in conflicts]
         self._suspected_since = {
             vm.domain.uuid: self._suspected_since.get(vm.domain.uuid, now) for vm in suspects

@@ -44,6 +44,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 from vswitchctl.model.switch import SwitchNat
 from vswitchctl.model.topology import LinuxBridge, Topology, device_name
+from vswitchctl.runtime.grouping import without_duplicates
 
 MAX_MTU: Final = 1280
 """The largest MTU of a probe namespace. Probes receive no ICMP errors, so they must fit into any tunnel."""
@@ -163,7 +164,7 @@ def bridge_probes(
             if checked.network in networks
         )
         links = tuple(_number_links(numbers, bridge, all_paths))
-        by_bridge[bridge] = BridgeProbes(tuple(ports.values()), links, tuple(dict.fromkeys(probed)))
+        by_bridge[bridge] = BridgeProbes(tuple(ports.values()), links, without_duplicates(probed))
     return by_bridge
 
 

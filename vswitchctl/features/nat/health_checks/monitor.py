@@ -25,6 +25,7 @@ from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import FAILED_PROBES, Snapshot, SubmittedFacts
 from vswitchctl.reconcile.workers import PassWorker, query
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
@@ -78,7 +79,7 @@ class TargetMonitor(PassWorker):
     def _set_probes(self, probes: Mapping[ProbeKey, TargetProbe]) -> None:
         with self._lock:
             self._states = {key: self._states.get(key, TargetState()) for key in probes}
-            self._last_results = {key: result for key, result in self._last_results.items() if key in probes}
+            self._last_results = only_keys(self._last_results, probes)
         if probes:
             self._prober = self._prober or Prober(self._record_result)
             self._prober.set_probes(probes)

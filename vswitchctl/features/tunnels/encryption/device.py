@@ -21,6 +21,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.differences import without_none
 from vswitchctl.topology.queries.encryption import (
     EncryptedMesh,
     encrypted_overlays,
@@ -68,7 +69,7 @@ class WireGuardDevice(HostSetting[str, EncryptedMesh]):
     def apply(
         self, difference: Mapping[str, EncryptedMesh | None], inputs: SettingInputs
     ) -> dict[str, Problem]:
-        meshes = {name: mesh for name, mesh in difference.items() if mesh is not None}
+        meshes = without_none(difference)
         if not meshes:
             if self._may_have_device:
                 delete_device()
