@@ -31,7 +31,7 @@ from vswitchctl.features.acl.audit.audited import audited_in_site
 from vswitchctl.hosts.maintenance.absence import excuse_absences
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
-from vswitchctl.model.state.intent import Intent, Unconfirmed
+from vswitchctl.model.state.intent import Intent, Unconfirmed, topologies_on
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView
@@ -84,7 +84,7 @@ def read_status(host: Host, peers: Peers, all_hosts: bool, name: str | None = No
             stored_hosts, intent, peer_names=stored_hosts.keys() - {host.name}, named_hosts=_hosts_of(intent)
         )
     else:
-        scope = _Scope(stored_hosts, _topologies_on(host.name, intent))
+        scope = _Scope(stored_hosts, topologies_on(host.name, intent))
     endpoints = Endpoints(scope.intent)
     hosts = {host.name, *scope.peer_names, *scope.named_hosts}
     subject = None if name is None else Subject(name, scope.intent, hosts, endpoints)
@@ -141,7 +141,7 @@ def find_watched_problems(
     intent: Intent = {}
     with suppress(Unreachable):
         stored_hosts = peers.registered()
-        intent = _topologies_on(host.name, own_store.read())
+        intent = topologies_on(host.name, own_store.read())
     named_hosts = _hosts_of(intent)
     # Each host watches only its own topologies, which misses a topology whose hosts are all down. The first
     # host by name therefore also checks the hosts of all other topologies.
@@ -226,10 +226,6 @@ def neighbours(host: str, hosts: Collection[str]) -> set[str]:
 
 def _hosts_of(intent: Intent) -> set[str]:
     return {name for stored in intent.values() for name in stored.hosts}
-
-
-def _topologies_on(host: str, intent: Intent) -> Intent:
-    return {name: stored for name, stored in intent.items() if stored.concerns(host)}
 
 
 def _collect_status(

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
 from vswitchctl.errors import InternalError
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.intent import Stored, topologies_on
 from vswitchctl.model.state.resources import (
     DesiredState,
     ObservedNetlink,
@@ -28,7 +28,7 @@ def compile_candidate(
 
     Raises InternalError if the proposal would cause any topology to fail to compile.
     """
-    stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
+    stored = topologies_on(loop.host, loop.read_intent())
     current = stored.get(candidate.topology.name)
     if current is not None:
         candidate = replace(candidate, topology=loop.preview.reuse(candidate.topology, current.topology))

@@ -11,6 +11,7 @@ from vswitchctl.cli.acl_add.command import add
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.audit_commands import add_audit_commands
+from vswitchctl.cli.common.complete import TopologyArgument
 from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_findings, print_json
@@ -21,12 +22,6 @@ from vswitchctl.cli.plan import VerboseOption, announce_interruptions
 
 Section = Literal["acls", "groups"]
 
-TopologyArgument = Annotated[
-    str,
-    typer.Argument(
-        metavar="TOPOLOGY", help="The name of an applied topology.", autocompletion=complete.topologies
-    ),
-]
 NameArgument = Annotated[
     str,
     typer.Argument(

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from vswitchctl.cli.plan_text import Line, address_lines, change_lines, traffic_lines
+from vswitchctl.cli.plan_text import address_lines, change_lines, traffic_lines, without_styles
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def describe_impact(view: GenerationImpact, *, verbose: bool) -> Iterator[str]:
         *address_lines(declared.addresses, verbose=verbose),
     ]
     lines += traffic_lines(declared, verbose=verbose, is_plan=False)
-    yield from map(_join, lines)
+    yield from map(without_styles, lines)
     if view.joined_vms:
         yield f"note: {_JOINED_VMS}"
 
@@ -92,7 +92,7 @@ def _name_generation(view: Turn | GenerationImpact) -> str:
 def _describe_changes(turn: Turn) -> Iterator[str]:
     if not turn.changes:
         yield turn.summary
-    yield from map(_join, change_lines(turn.changes[:MAX_CHANGES], verbose=False))
+    yield from map(without_styles, change_lines(turn.changes[:MAX_CHANGES], verbose=False))
     omitted = len(turn.changes[MAX_CHANGES:]) + turn.more
     if omitted:
         yield f"and {counted(omitted, 'more change')}"
@@ -105,7 +105,3 @@ def _describe_horizon(horizon: Horizon) -> str:
     if horizon.complete:
         return f"the search goes back to {oldest}"
     return f"the search has reached its work limit at {oldest}"
-
-
-def _join(line: Line) -> str:
-    return "".join(text for text, _style in line)

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 import typer
 
 from vswitchctl.cli.apply import TIMEOUT, finish
-from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common import context
+from vswitchctl.cli.common.complete import TopologyArgument
 from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
@@ -19,12 +20,6 @@ if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument
     from vswitchctl.model.views.plan import PlanView
 
-TopologyArgument = Annotated[
-    str,
-    typer.Argument(
-        metavar="TOPOLOGY", help="The name of an applied topology.", autocompletion=complete.topologies
-    ),
-]
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the node in the topology.")]
 FileArgument = Annotated[
     Path,

@@ -23,6 +23,7 @@ from vswitchctl.cli.plan_text import (
     interruption_lines,
     traffic_lines,
     unmatched_lines,
+    without_styles,
 )
 from vswitchctl.cli.rule_hits_text import rule_hit_lines
 from vswitchctl.cli.undone_text import print_undone
@@ -92,11 +93,7 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
         print_plan(console(err=err), view, verbose=verbose, document=document)
     else:
         lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose, document))
-        print_lines(map(_without_styles, lines), err=err)
-
-
-def _without_styles(line: Line) -> str:
-    return "".join(text for text, _style in line)
+        print_lines(map(without_styles, lines), err=err)
 
 
 def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> PlanView | None:
@@ -109,7 +106,7 @@ def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> P
         warning_line(f"the interruptions that this change causes are unknown: {error.message}")
         return None
     lines = interruption_lines(view.interruptions)
-    texts = [_without_styles(line) for line in lines]
+    texts = [without_styles(line) for line in lines]
     if texts:
         print_lines(texts, err=err)
     return view

@@ -296,3 +296,7 @@ def _name_network(network: str) -> str:
 
 def _with_addresses(name: str, addresses: str) -> str:
     return f"{name} ({addresses})" if addresses else name
+
+
+def without_styles(line: Line) -> str:
+    return "".join(text for text, _style in line)

@@ -8,10 +8,11 @@ import typer
 
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import context
+from vswitchctl.cli.common.complete import TopologyArgument
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.output import require_consent
 from vswitchctl.cli.common.policy_plan import read_current
-from vswitchctl.cli.node import DryRunOption, TopologyArgument, exit_with_plan
+from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, announce_interruptions
 from vswitchctl.errors import UserError
 

@@ -30,7 +30,7 @@ from vswitchctl.reachability.stations import (
 from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.endpoint_routes import declared_routes
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
-from vswitchctl.topology.queries.routing import networks_of, routed_subnets, router_of
+from vswitchctl.topology.queries.routing import find_router, networks_of, routed_subnets, router_of
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 
 Segments = frozenset[tuple[str, int]]
@@ -130,7 +130,7 @@ def _build_segment_finder(topology: Topology, links: LinkIndex) -> Callable[[str
 
     @cache
     def find_segments(network: str, switch: str) -> Segments:
-        router = topology.routers.get(router_of(topology).get(network, ""))
+        router = find_router(topology, network)
         routing_bridges = find_routing_bridges(switch)
         # A packet enters its own network at the switch, and the router's other networks at those bridges.
         entries = [(network, switch)]

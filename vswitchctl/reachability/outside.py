@@ -30,7 +30,7 @@ from vswitchctl.reachability.stations import (
     declared_stations,
     network_labels,
 )
-from vswitchctl.topology.queries.routing import next_hop_network, router_of
+from vswitchctl.topology.queries.routing import find_router, next_hop_network
 from vswitchctl.topology.queries.through_host import find_exits, host_port_addresses
 
 OUTSIDE: Final[Label] = ("outside", "")
@@ -138,7 +138,7 @@ def _hops_at(station: Station, network_hops: Ranges) -> Ranges:
 
 def _beyond(topology: Topology, network: str) -> Ranges:
     """Return the destinations that may lie behind an uplink or a forwarding endpoint of a network."""
-    router = topology.routers.get(router_of(topology).get(network, ""))
+    router = find_router(topology, network)
     routed_networks = router.networks if router else ()
     neighbours = (topology.networks[name] for name in routed_networks if name != network)
     inside = subnets(subnet for neighbour in neighbours for subnet in neighbour.subnets)

@@ -23,7 +23,7 @@ from vswitchctl.reachability.services import (
 )
 from vswitchctl.reachability.stations import declared_addresses, mentioned_vms
 from vswitchctl.reachability.work import Work
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import find_router
 
 
 class Difference(NamedTuple):
@@ -229,5 +229,5 @@ def _find_areas(group: Group) -> set[str]:
 
 def _find_area(topology: Topology, network: str) -> set[str]:
     """Return a network, and those that its router joins it to."""
-    router = topology.routers.get(router_of(topology).get(network, ""))
+    router = find_router(topology, network)
     return {*router.networks, router.outside or network} if router else {network}

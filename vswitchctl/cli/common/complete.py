@@ -172,3 +172,9 @@ BridgeArgument = Annotated[
     ),
 ]
 """The optional BRIDGE argument that several commands share, with shell completion."""
+
+
+TopologyArgument = Annotated[
+    str,
+    typer.Argument(metavar="TOPOLOGY", help="The name of an applied topology.", autocompletion=topologies),
+]

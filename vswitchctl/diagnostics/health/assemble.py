@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.health.vm_interfaces import InterfaceObserver
 from vswitchctl.errors import Unreachable
 from vswitchctl.feature import load_hooks
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, topologies_on
 
 
 def create_health_checks(
@@ -37,9 +37,7 @@ def create_health_checks(
     def snapshot() -> HealthSnapshot:
         intent: Intent = {}
         with suppress(Unreachable):  # Ignore database errors here. `vswitchctl doctor` reports them.
-            intent = {
-                name: stored for name, stored in sources.read_intent().items() if stored.concerns(loop.host)
-            }
+            intent = topologies_on(loop.host, sources.read_intent())
         return HealthSnapshot(loop.host, intent, loop.snapshot().last_pass)
 
     features = [hooks.create(sources) for hooks in load_hooks(HealthHooks).values()]

@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.diagnostics.health.vm_expectations import expected_interfaces
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.health_parts import PartKind
-from vswitchctl.model.state.intent import Intent, nodes_at
+from vswitchctl.model.state.intent import Intent, nodes_at, topologies_on
 from vswitchctl.model.views.health import FAULTS, Health, HealthView
 from vswitchctl.model.views.status import PartCount
 from vswitchctl.topology.queries.through_host import exits_on
@@ -75,7 +75,7 @@ def count_hidden_parts(views: Sequence[HealthView], intent: Intent) -> Counter[P
 
 def _declared_parts(intent: Intent, host: str) -> Iterator[tuple[PartKind, int]]:
     """Yield the kinds and numbers of the parts that a host reports while all is well."""
-    topologies = {name: stored for name, stored in intent.items() if stored.concerns(host)}
+    topologies = topologies_on(host, intent)
     yield "switch", 1
     if needs_libvirt(topologies):
         yield "libvirt", 1

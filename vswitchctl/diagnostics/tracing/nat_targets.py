@@ -16,7 +16,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.pipeline.client_shares import FIRST_PORT_BIT, count_shares
 from vswitchctl.topology.queries.nat import Target, find_nat_target, forward_targets, outer_owner
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import find_router
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -37,7 +37,7 @@ def find_traced_target(
         return targets[0]
 
     topology = source.topology
-    source_router = topology.routers.get(router_of(topology).get(source.network, ""))
+    source_router = find_router(topology, source.network)
     nat_router = topology.routers.get(outer_owner(topology, address) or "")
     if source_router and nat_router and source_router.outside not in (None, nat_router.outside):
         return None  # The packet first leaves the topology through the uplink of its own router.

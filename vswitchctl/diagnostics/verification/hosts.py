@@ -10,12 +10,13 @@ from functools import partial
 
 from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.document.placement import is_switch, placement
+from vswitchctl.model.document.placement import is_switch
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
@@ -58,9 +59,7 @@ class Switches:
         """Load the bridges and the ports of each host of the topology."""
         self._hosts = hosts
         self._commands = commands
-        self._host_by_node = {
-            node: place or stored.home for node, place in placement(stored.topology).items()
-        }
+        self._host_by_node = node_hosts(stored)
         self._unavailable: dict[str, HostUnavailable] = {}
         # Any one node of a host is enough to load that host.
         node_by_host = {place: node for node, place in self._host_by_node.items()}

@@ -507,14 +507,14 @@ def stop_by_pidfile(pidfile: Path) -> None:
     pidfile.unlink(missing_ok=True)
 
 
-def stop_services(directory: Path = DIRECTORY) -> None:
+def stop_services() -> None:
     """Stop all dnsmasq instances and their supervisor process.
 
     This function is called, for example, when Open vSwitch is stopped. The processes stay stopped until the
     vswitchctl daemon starts again.
     """
-    stop_keeper(directory)
-    for instance in list_instances(directory):
+    stop_keeper(DIRECTORY)
+    for instance in list_instances(DIRECTORY):
         instance.stop()
 
 

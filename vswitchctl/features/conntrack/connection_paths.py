@@ -13,7 +13,7 @@ from vswitchctl.features.conntrack.changed_paths import NO_RISK, ChangedPaths, P
 from vswitchctl.features.conntrack.open_connections import OpenConnection
 from vswitchctl.features.conntrack.undeclared_peers import UndeclaredPeers
 from vswitchctl.features.lan.seats import seats_by_network
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import find_router
 
 GatewayHost = Callable[[str], str]
 """Returns the active gateway host of a network, or '' if it is unknown."""
@@ -67,7 +67,7 @@ class ConnectionPaths:
         if found is None:
             yield self._any_risk
             return
-        router = self._topology.routers.get(router_of(self._topology).get(network, ""))
+        router = find_router(self._topology, network)
         is_translated = router is not None and router.outside == found.network and ":" not in address
         if is_translated and not is_translated_here:
             return  # The router's zone has the connection too, on the host that knows its course.

@@ -30,7 +30,7 @@ from vswitchctl.model.views.interruptions import (
 )
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
-from vswitchctl.topology.queries.routing import next_hop_network, router_of
+from vswitchctl.topology.queries.routing import find_router, next_hop_network
 from vswitchctl.topology.similar_names import list_some
 
 MAX_LISTED: Final = 2_000
@@ -256,7 +256,7 @@ def _find_misled(risks: _Risks) -> Iterator[str]:
     old = risks.rewiring.old
     for end, taken in risks.taken.by_other_interface.items():
         interface = risks.rewiring.interfaces.get(end)
-        router = old.routers.get(router_of(old).get(interface.network, "")) if interface else None
+        router = find_router(old, interface.network) if interface else None
         if router is not None and taken & inside_subnets(old, router):
             yield end
 

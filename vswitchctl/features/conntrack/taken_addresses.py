@@ -16,7 +16,7 @@ from vswitchctl.reachability.outside import guarded_addresses, uplinks
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.stations import declared_addresses
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
-from vswitchctl.topology.queries.routing import networks_of, routed_subnets, router_of
+from vswitchctl.topology.queries.routing import find_router, networks_of, routed_subnets
 from vswitchctl.topology.queries.through_host import find_exits
 
 
@@ -82,7 +82,7 @@ def _find_claimed(old: Topology, new: Topology) -> Iterator[tuple[str, Ranges]]:
         transit = old.routers[found.router].outside or ""
         claimed[transit] = guarded_addresses(new) - guarded_addresses(old)
     for network in old.networks:
-        router = old.routers.get(router_of(old).get(network, ""))
+        router = find_router(old, network)
         reached = networks_of(router) if router else [network]
         taken = Ranges.union(claimed.get(name, NOTHING) for name in reached)
         if taken:

@@ -15,7 +15,12 @@ from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.stations import declared_addresses, declared_stations
 from vswitchctl.topology.queries.dhcp import addresses_of_service
 from vswitchctl.topology.queries.infrastructure import infrastructure
-from vswitchctl.topology.queries.routing import networks_of, next_hop_network, router_of, uplinks_of
+from vswitchctl.topology.queries.routing import (
+    find_router,
+    networks_of,
+    next_hop_network,
+    uplinks_of,
+)
 
 
 class Whereabouts(NamedTuple):
@@ -72,7 +77,7 @@ class UndeclaredPeers:
         return self._subnets(network) - declared_addresses(self._topology)[network] - services
 
     def _find_reach(self, network: str) -> _Reach:
-        router = self._topology.routers.get(router_of(self._topology).get(network, ""))
+        router = find_router(self._topology, network)
         dhcp = self._topology.networks[network].dhcp
         if router is None:
             return _Reach({}, NOTHING, {})

@@ -19,6 +19,7 @@ from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionV
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.infrastructure import infrastructure
+from vswitchctl.topology.queries.number_holders import networks_by_tag
 from vswitchctl.topology.queries.routing import routed_subnets, routers_of, uplinks_of
 from vswitchctl.topology.similar_names import list_some
 
@@ -86,7 +87,7 @@ def _describe_move(network: str, addresses: tuple[str, ...], host: str, successo
 def _served_gateways(change: HostChange, snapshot: Snapshot) -> dict[str, list[AnsweredGateway]]:
     """Return the gateways and floating IPs for which this host answers before the change, by network."""
     before = change.before.topology
-    network_of_tag = {tag: name for name, tag in change.before.tags.items()}
+    network_of_tag = networks_by_tag(change.before)
     served = defaultdict[str, list[AnsweredGateway]](list)
     for gateway in snapshot.last_pass.desired.answered:
         if gateway.owner.topology == before.name and network_of_tag.get(gateway.tag) in before.networks:

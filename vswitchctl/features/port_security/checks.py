@@ -90,14 +90,10 @@ def check_exemptions(subject: Subject) -> Iterator[Issue]:
 
 
 def check_allowed_pairs(subject: Subject) -> Iterator[Issue]:
-    owners = {
-        (placed.interface.network, subject.topology.endpoint_mac(placed.end)): placed.end
-        for placed in subject.interfaces
-    }
     for placed in subject.interfaces:
         for number, pair in enumerate(placed.interface.allowed):
             yield from _check_pair(subject, placed, pair, (*placed.path, "allowed", number))
-            owner = owners.get((placed.interface.network, pair.mac or ""))
+            owner = subject.macs.get((placed.interface.network, pair.mac or ""))
             if owner is not None and owner != placed.end:
                 message = (
                     f"MAC address {pair.mac} belongs to endpoint '{owner}' in this network, so frames for "

@@ -274,3 +274,8 @@ class Unconfirmed(NamedTuple):
 
 Intent = Mapping[str, Stored]
 """All stored topologies, indexed by name."""
+
+
+def topologies_on(host: str, intent: Intent) -> dict[str, Stored]:
+    """Return the topologies that concern a host."""
+    return {name: stored for name, stored in intent.items() if stored.concerns(host)}

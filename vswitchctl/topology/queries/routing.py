@@ -39,6 +39,11 @@ def router_of(topology: Topology) -> Mapping[str, str]:
     return {network: name for name, router in topology.routers.items() for network in router.networks}
 
 
+def find_router(topology: Topology, network: str) -> Router | None:
+    """Return the router that `router_of` names for a network, or None."""
+    return topology.routers.get(router_of(topology).get(network, ""))
+
+
 def outer_router(network: str) -> str:
     """Return the name of the router that vswitchctl generates for an external NAT network.
 

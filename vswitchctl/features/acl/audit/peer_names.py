@@ -10,7 +10,7 @@ from typing import NamedTuple
 from vswitchctl.model.document.acl import Peer
 from vswitchctl.model.topology import Topology
 from vswitchctl.runtime.grouping import without_duplicates
-from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.routing import find_router
 from vswitchctl.topology.queries.vm_references import (
     JoinedInterface,
     named_ends,
@@ -38,7 +38,7 @@ class PeerNames:
         self._topology = topology
         self._own_end = end
         own_network = topology.endpoints()[end].network
-        router = topology.routers.get(router_of(topology).get(own_network, ""))
+        router = find_router(topology, own_network)
         self._networks = without_duplicates((own_network, *(router.networks if router else ())))
         self._text_of_ip = {ip_address(address): address for address in addresses}
         self._addresses_of_end: dict[str, set[str]] = {}
