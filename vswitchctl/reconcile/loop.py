@@ -41,6 +41,7 @@ from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.left_tunnels import read_left_tunnels
 from vswitchctl.reconcile.link_judge import LinkJudge, list_failed_links
 from vswitchctl.reconcile.lost_status import LostStatus
+from vswitchctl.reconcile.outdated_nics import OutdatedNics
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
@@ -160,6 +161,7 @@ class Loop:
         self._verdicts = LinkVerdicts()
         self._lost_status = LostStatus(state.ovs)
         self._held_reports = HeldReports()
+        self._outdated_nics = OutdatedNics(state.host)
         self._blocked_ports = BlockedPorts(openflow)
         self._rerouting = Rerouting(openflow)
         self._last_intent: Intent = {}
@@ -439,6 +441,8 @@ class Loop:
             domains = done.domains or ObservedDomains()
             inputs = SettingInputs(self.host, intent, devices.desired, devices.netlink, domains)
             done = replace(done, outcomes=self._settings.judge(inputs, done.outcomes))
+        if done.domains is not None:
+            done = replace(done, outcomes=self._outdated_nics.judge(intent, done.domains, done.outcomes))
         self._report_status(done, full_intent)
         self.store.report_tunnels(link_reports)
         self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)

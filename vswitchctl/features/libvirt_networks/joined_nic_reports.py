@@ -30,12 +30,7 @@ from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_li
 LOG = logging.getLogger(__name__)
 
 SETTLED = scaled(60.0)
-"""The grace period for handing a VM's NIC records over to its new host, in seconds.
-
-The holder, which is the host whose record of a NIC counts, keeps its records during this period.
-"""
-
-"""This text joins a warning to the message of an event. A message that contains it is also logged."""
+"""The seconds for which a host keeps the records of a VM that has left, if no other host takes it over."""
 
 _NicKey = tuple[str, str]
 """The UUID of a VM and the MAC address of one of its NICs."""
@@ -61,8 +56,6 @@ class JoinedNicReporter(DatabaseWorker):
         self._describe_joins = Latest(_describe_joins)
         self._recorded_messages: Mapping[Owner, tuple[str, bool]] | None = None
         self._cached_records: dict[_NicKey, JoinedNic] = {}
-        self._destinations: dict[_NicKey, str] = {}
-        """The host to which each NIC has migrated from here, once that host has had a record of it."""
         self._grace_starts: dict[_TimerKey, float] = {}
         self._checked_timers: set[_TimerKey] = set()
         self._logged_claims: set[tuple[str, RefusedClaim]] = set()
@@ -76,7 +69,7 @@ class JoinedNicReporter(DatabaseWorker):
         """Record in the cluster database which local VM NICs are attached to libvirt networks.
 
         Delete the records of VMs that have moved away, so that their new host can connect them. After a
-        migration, first give the new host a grace period to add its own records.
+        migration, first wait until the new host has added its own records.
 
         Return the seconds until the next run, or None.
         """
@@ -101,7 +94,6 @@ class JoinedNicReporter(DatabaseWorker):
         running = {
             domain.uuid for domain in domains.domains if domain.active and not self._has_left(domain.uuid)
         }
-        self._note_destinations(records, locate, running)
         self._checked_timers.clear()
         nics = []
         for key, nic in local_nics.items():
@@ -124,20 +116,6 @@ class JoinedNicReporter(DatabaseWorker):
         self._last_inputs = (domains, intent)
         self._last_arrivals = arrivals
         return self._seconds_until_next_deadline(started)
-
-    def _note_destinations(self, records: NicRecords, locate: NicLocator, running: Container[str]) -> None:
-        """Remember which new hosts have recorded the NICs that this host still records."""
-        destinations = {}
-        for key, record in records.local.items():
-            if record.domain in running:
-                continue
-            if key in self._destinations:
-                destinations[key] = self._destinations[key]
-            if len(records.reporters[key]) > 1:
-                location = locate(record.nic)
-                if location.host != self.host and location.host in location.reporters:
-                    destinations[key] = location.host
-        self._destinations = destinations
 
     def _cache_records(self, records: Mapping[_NicKey, JoinedNic], local_nics: Container[_NicKey]) -> None:
         """Keep the latest record of each local NIC, so that its VM keeps its IP addresses.
@@ -171,6 +149,8 @@ class JoinedNicReporter(DatabaseWorker):
         `location.holder` is the host whose record counts, and `location.host` is the host to which the VM's
         migrations have led.
         """
+        if location.has_arrived:
+            return False
         if location.holder != self.host:
             return not location.is_away
         if location.host == self.host:
@@ -230,13 +210,10 @@ class JoinedNicReporter(DatabaseWorker):
             return domain.unread and not domain.interfaces
         if domains.silent:  # The VM may still exist in a libvirt that does not reply.
             return True
-        if not location.is_away:
+        if location.has_arrived or not location.is_away:
             return False
         # The VM has moved on, and its new host has a record. A leftover record here could claim the VM again.
         if self.host not in (location.holder, location.host) and location.host in location.reporters:
-            return False
-        # The new host has deleted its record, so the VM is gone. Its successor must get the name at once.
-        if location.is_missing and self._destinations.get((record.domain, record.mac)) == location.host:
             return False
         return not self._has_grace_period_elapsed((record.domain, record.mac))
 

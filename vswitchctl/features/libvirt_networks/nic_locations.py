@@ -17,9 +17,11 @@ class NicLocation(NamedTuple):
 
     - `reporters` are the hosts that have a record of the NIC, and `holder` is the one whose record counts.
     - `node` is the NIC's VM in the topology, or '' if the NIC has not joined.
-    - `host` is the host to which the VM's migrations have led. Without a node, it is the local host.
+    - `host` is the host to which the VM's migrations have led. If none is known, it is the local host.
     - `is_away` is true if the VM is on another host or on its way there.
     - `is_missing` is true if `host` has no record of any NIC of the VM, and no host expects the VM.
+    - `has_arrived` is true if `host` is another host that has recorded the VM, and no host expects the VM.
+      A destination expects a VM until it has seen the handover.
     """
 
     reporters: Set[str]
@@ -28,6 +30,7 @@ class NicLocation(NamedTuple):
     host: str
     is_away: bool
     is_missing: bool
+    has_arrived: bool
 
 
 class NicRecords:
@@ -43,14 +46,22 @@ class NicRecords:
             self.reporters.setdefault((member.domain, member.mac), set()).add(member.host)
         self.nodes: dict[tuple[str, str], tuple[str, str, str]] = {}
         """The topology, the node and the host of each NIC."""
+        self.domains: dict[tuple[str, str], str] = {}
+        """The domain of each VM, by its topology and its node."""
+        self.places: dict[tuple[str, str], str] = {}
+        """The host of each VM, by its topology and its domain. A VM has one even if its NICs are refused."""
         for name, stored in intent.items():
             if not stored.joined_nics:
                 continue
             for node_name, place in placement(stored.topology).items():
                 node = stored.topology.nodes[node_name]
-                if type(node) is Vm:
-                    for mac in node.nics:
-                        self.nodes[node.domain, mac] = name, node_name, place
+                if type(node) is not Vm:
+                    continue
+                self.domains[name, node_name] = node.domain
+                if place in stored.topology.hosts:
+                    self.places[name, node.domain] = place
+                for mac in node.nics:
+                    self.nodes[node.domain, mac] = name, node_name, place
 
 
 class NicLocator:
@@ -62,17 +73,34 @@ class NicLocator:
         self._host = host
         self._has_left = has_left
         self._arriving = {(arrival.topology, arrival.node) for arrival in arrivals if arrival.host != host}
+        self._expected = {records.domains.get((arrival.topology, arrival.node)) for arrival in arrivals}
         self._records = records
 
     def __call__(self, nic: JoiningNic) -> NicLocation:
         key = (nic.domain, nic.mac)
         records = self._records
         topology, node, place = records.nodes.get(key, ("", "", ""))
-        host = place or self._host
+        host = place or records.places.get((nic.topology, nic.domain), self._host)
         reporters = records.reporters.get(key, set())
         is_arriving = (topology, node) in self._arriving
         has_left = self._host in reporters and self._has_left(nic.domain)
         is_away = host != self._host or is_arriving or has_left
-        is_missing = (nic.domain, host) not in records.reported_vms and not is_arriving
+        is_recorded = (nic.domain, host) in records.reported_vms
+        is_missing = not is_recorded and not is_arriving
+        has_arrived = host != self._host and is_recorded and nic.domain not in self._expected
         holder = records.effective[key].host if key in records.effective else ""
-        return NicLocation(reporters, holder, node, host, is_away, is_missing)
+        return NicLocation(reporters, holder, node, host, is_away, is_missing, has_arrived)
+
+
+def list_unreleased_vms(
+    intent: Intent, host: str, arrivals: Collection[Arrival], has_left: Callable[[str], bool]
+) -> list[str]:
+    """Return the names of the VMs that have left a host, although its records still decide about them."""
+    records = NicRecords(intent, host)
+    locate = NicLocator(host, records, arrivals, has_left)
+    names = set[str]()
+    for record in records.local.values():
+        location = locate(record.nic)
+        if location.holder == host and location.is_away:
+            names.add(record.domain_name)
+    return sorted(names)

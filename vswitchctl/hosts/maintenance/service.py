@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.doctor.site_warnings import is_planned
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.lan.handover import is_back_in_service, remaining_gateways, wait_for_handover
+from vswitchctl.features.libvirt_networks.nic_locations import list_unreleased_vms
 from vswitchctl.hosts.maintenance.database_member import DatabaseMember
 from vswitchctl.hosts.maintenance.relay_handover import RelayHandover
 from vswitchctl.intent.database import IntentDatabase
@@ -88,7 +89,7 @@ class Maintenance(DatabaseWorker):
 
     def _store_verdict(self, view: MaintenanceView) -> None:
         was_safe = view.name in self._store.safe_hosts()
-        has_endpoints = any(dependency.kind in ENDPOINT_KINDS for dependency in view.dependencies)
+        has_endpoints = any(map(_is_endpoint, view.dependencies))
         is_safe = view.safe or (was_safe and not has_endpoints)
         if is_safe == was_safe or not self._store.connected:
             return
@@ -110,7 +111,7 @@ class Maintenance(DatabaseWorker):
             )
         try:
             (line, *_) = self._peers.ask(host, _report_request(host)).lines()
-            return MaintenanceView.model_validate_json(line)
+            return self._with_unreleased_vms(MaintenanceView.model_validate_json(line))
         except Unreachable as error:
             reason = f"{error.message}. If the host still runs, it may have VMs and gateways"
             remedy = f"Start its daemon, or check its VMs and gateways on host {host} itself."
@@ -118,6 +119,13 @@ class Maintenance(DatabaseWorker):
         return MaintenanceView(
             name=host, maintenance=host in self.hosts(), safe=False, dependencies=(unchecked,)
         )
+
+    def _with_unreleased_vms(self, view: MaintenanceView) -> MaintenanceView:
+        # Allowance for 0.11.0: such a host calls itself safe while it still holds the VMs that have left it.
+        if not view.safe:
+            return view
+        dependencies = _checked("VMs", lambda: self._unreleased_vms(view.name, has_left=lambda uuid: False))
+        return view.model_copy(update={"safe": not dependencies, "dependencies": tuple(dependencies)})
 
     def hand_over_for_shutdown(self) -> None:
         """Hand over the gateways, the relays and the leadership, and wait for that. No mode is stored."""
@@ -157,7 +165,7 @@ class Maintenance(DatabaseWorker):
     def _has_endpoints(self) -> bool:
         vms = _checked("VMs", self._vms)
         namespaces = _checked("topologies", lambda: self._namespaces(self._store.read()))
-        return any(dependency.kind in ENDPOINT_KINDS for dependency in (*vms, *namespaces))
+        return any(map(_is_endpoint, (*vms, *namespaces)))
 
     def _withdraw_verdict(self) -> None:
         """Have this host checked again by a member, because only a member can store the verdict."""
@@ -201,6 +209,20 @@ class Maintenance(DatabaseWorker):
                 reason=f"these VMs run on host {self._host}: {list_some(names)}",
                 remedy=f"Shut them down, or migrate them: vswitchctl evacuate {self._host}",
             )
+        elif not observed.silent:
+            defined = {domain.uuid for domain in observed.domains}
+            yield from self._unreleased_vms(self._host, has_left=lambda uuid: uuid not in defined)
+
+    def _unreleased_vms(self, host: str, has_left: Callable[[str], bool]) -> Iterator[Dependency]:
+        _, arrivals = self._store.guests_on_their_way()
+        names = list_unreleased_vms(self._store.read(), host, arrivals, has_left)
+        if names:
+            yield Dependency(
+                kind="vms",
+                reason=f"host {host} has not finished handing these VMs over: {list_some(names)}",
+                remedy="Check that the daemons of their new hosts run, and repeat the command.",
+                is_ending=True,
+            )
 
     def _declared(self, intent: Intent) -> Iterator[Dependency]:
         for stored in intent.values():
@@ -220,6 +242,10 @@ class Maintenance(DatabaseWorker):
                 reason=f"these namespaces are on host {self._host}: {list_some(sorted(namespaces))}",
                 remedy=f"Move those that have 'movable: true' with: vswitchctl evacuate {self._host}",
             )
+
+
+def _is_endpoint(dependency: Dependency) -> bool:
+    return dependency.kind in ENDPOINT_KINDS and not dependency.is_ending
 
 
 def _report_request(host: str) -> PeerRequest:

@@ -221,6 +221,12 @@ class ReportStore(IntentClient):
         with self._connection.idl.identity.shown():
             return select_open_handovers(self._connection.idl.server)
 
+    def topologies_with_released_vms(self) -> list[str]:
+        """Return the topologies in which a host has given up a joined VM that lacks its seal."""
+        with self._reading():
+            notes = read_notes(self._replica.tables)
+        return sorted(name for name in notes if notes[name].successors)
+
     def seal_handovers(self, topology: str, old_rows: Set[str]) -> None:
         """Make the handovers in `old_rows` final. Only a cluster member may do this.
 

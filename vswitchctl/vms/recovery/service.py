@@ -14,7 +14,7 @@ from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import Settings
 from vswitchctl.vms.recovery.duplicate_vms import DuplicateVms
-from vswitchctl.vms.recovery.finished_migrations import FinishedMigrations
+from vswitchctl.vms.recovery.finished_migrations import FinishedMigrations, ReleasedVms
 from vswitchctl.vms.recovery.release import release_vm
 from vswitchctl.vms.recovery.restarted_vms import RestartedVms
 from vswitchctl.vms.recovery.stopped_daemons import StoppedDaemons
@@ -48,4 +48,5 @@ class Recovery:
             store, self._store, self._witness, self._dead_hosts, self._stopped_daemons, record_event
         )
         yield FinishedMigrations(store, self._store, lambda: self._dead_hosts.is_member)
+        yield ReleasedVms(store, lambda: self._dead_hosts.is_member)
         yield SavedIntent(store, context.loop, self._state_dir, duplicates.require_admission)

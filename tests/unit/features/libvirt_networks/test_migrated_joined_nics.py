@@ -13,12 +13,17 @@ from tests.support.database.intent_server import unclustered_server
 from tests.support.database.joined_nic_hosts import DOMAIN, MAC, JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.features.libvirt_networks import joined_nic_reports
+from vswitchctl.features.libvirt_networks.nic_locations import list_unreleased_vms
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.views.events import EventKind
+from vswitchctl.reconcile.outdated_nics import OutdatedNics, find_outdated_nics
+from vswitchctl.reconcile.passes import Outcome
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.current_hosts import find_declared_switches
 from vswitchctl.vms.migration.state_machine import Guest, GuestState, desired_reports
+from vswitchctl.vms.recovery.finished_migrations import ReleasedVms
 
 __all__ = ["connect"]
 
@@ -36,12 +41,16 @@ OFF = "shut off"
 
 
 class Site:
-    """Four hosts on a real database. The VM runs on hv1, and the hosts in `stopped` do nothing."""
+    """Four hosts on a real database. The VM runs on hv1, and the hosts in `stopped` do nothing.
+
+    The hosts in `late` take part in migrations, but do not get round to the rows of their NICs.
+    """
 
     def __init__(self, connect: Open, monkeypatch: pytest.MonkeyPatch) -> None:
         self._monkeypatch = monkeypatch
         self._writes = 0
         self.stopped = set[str]()
+        self.late = set[str]()
         self.hosts = {f"hv{n}": JoinedNicHost(f"hv{n}", connect(host=f"hv{n}")) for n in range(1, 5)}
         self.reader = connect(host="reader")
         self.reader.write(load_text(TOPOLOGY).require(), {})
@@ -65,6 +74,11 @@ class Site:
         self.catch_up(self.reader)
         return {member.host for member in self.reader.read()["site"].joined_nics}
 
+    def unreleased(self, host: str) -> list[str]:
+        self.catch_up(self.reader)
+        _, arrivals = self.reader.guests_on_their_way()
+        return list_unreleased_vms(self.reader.read(), host, arrivals, has_left=lambda uuid: False)
+
     def settle(self, expired: Iterable[str] = ()) -> None:
         """Let the hosts react to one another. The grace periods of the hosts in `expired` are over."""
         for _ in range(4):
@@ -72,12 +86,13 @@ class Site:
                 self._monkeypatch.setattr(joined_nic_reports, "SETTLED", 0.0 if name in expired else 3600.0)
                 self.catch_up(self.hosts[name].store)
                 self._report_migration(self.hosts[name])
-                self.hosts[name].report()
+                if name not in self.late:
+                    self.hosts[name].report()
 
     def _report_migration(self, host: JoinedNicHost) -> None:
         """Write the reports of the migration state machine, as the coordinator does."""
         topology, guests = host.store.documents()["site"], []
-        if "vm1" in topology.nodes:
+        if "vm1" in topology.nodes and topology.nodes["vm1"].interfaces:
             runs = any(domain.runs for domain in host.observed.domains)
             state = GuestState.RUNNING if runs else GuestState.ABSENT
             home, base = topology.nodes["vm1"].host or "", find_declared_switches(topology)["vm1"]
@@ -122,10 +137,12 @@ def test_a_vm_that_is_shut_off_stays_on_its_last_host(site: Site, route: str, le
 
 
 def test_a_host_that_the_vm_passed_through_is_not_reported_as_refused(site: Site) -> None:
+    site.late = {"hv1"}
     for source, destination in (("hv1", "hv2"), ("hv2", "hv3")):
         site.migrate(source, destination)
         site.settle()
     assert site.reporters() == {"hv1", "hv3"}
+    site.late = set()
     site.settle(["hv1"])
     kinds = {event.kind for host in site.hosts.values() for event in host.journal.latest(50)}
     assert EventKind.MEMBER_REFUSED not in kinds
@@ -133,9 +150,11 @@ def test_a_host_that_the_vm_passed_through_is_not_reported_as_refused(site: Site
 
 def test_a_cold_move_goes_to_the_new_host_despite_a_leftover_row(site: Site) -> None:
     """Only the members' rows announce the move, because no host reports the migration."""
+    site.late = {"hv1"}
     site.migrate("hv1", "hv2")
     site.settle()
     site.migrate("hv2", "hv1")
+    site.late = set()
     site.stopped = {"hv2"}
     site.settle()
     site.hosts["hv1"].set_state(OFF)
@@ -151,12 +170,22 @@ def test_a_vm_that_was_transient_on_its_new_host_returns_to_its_definition(site:
     site.settle()
     site.hosts["hv2"].set_state(None)
     site.settle()
+    assert site.vm() == ("hv1", site.address)
+
+
+def test_a_vm_that_its_new_host_never_recorded_returns_after_the_grace_period(site: Site) -> None:
+    site.late = {"hv2"}
+    site.migrate("hv1", "hv2", left=OFF)
+    site.settle()
+    site.hosts["hv2"].set_state(None)
+    site.settle()
     assert site.vm() == ("hv2", site.address), "hv2 may only be late with its row"
     site.settle(["hv1"])
     assert site.vm() == ("hv1", site.address)
 
 
 def test_the_holder_wakes_when_its_grace_period_ends(site: Site) -> None:
+    site.late = {"hv2"}
     site.migrate("hv1", "hv2")
     site.settle()
     began = time.monotonic()
@@ -180,3 +209,82 @@ def test_a_lock_keeps_only_other_vms_from_the_address(site: Site, remembers: boo
         site.catch_up(store)
         (member,) = store.read()["site"].joined_nics
         assert ((member.ip,) == site.address) == keeps_address
+
+
+@pytest.mark.parametrize("left", [None, OFF], ids=["undefined", "still defined"])
+def test_the_holder_releases_a_vm_once_its_new_host_has_seen_the_handover(
+    site: Site, left: str | None
+) -> None:
+    assert site.unreleased("hv1") == []
+    site.migrate("hv1", "hv2", left)
+    site.hosts["hv1"].report()
+    assert (site.reporters(), site.unreleased("hv1")) == ({"hv1", "hv2"}, ["vm1"])
+    site.settle()
+    assert (site.reporters(), site.unreleased("hv1")) == ({"hv2"}, [])
+    assert site.vm() == ("hv2", site.address)
+    assert site.reader.guests_on_their_way() == ((), ())
+
+
+def test_a_member_seals_a_released_vm_at_once_but_no_other(site: Site) -> None:
+    member = ReleasedVms(site.reader, is_member=lambda: True)
+    site.migrate("hv1", "hv2")
+    site.catch_up(site.reader)
+    member.seal()
+    assert site.reporters() == {"hv1", "hv2"}
+    site.settle()
+    site.catch_up(site.reader)
+    assert site.reader.open_handovers()
+    member.seal()
+    assert not site.reader.open_handovers()
+    assert site.vm() == ("hv2", site.address)
+
+
+def test_a_former_host_does_not_claim_a_vm_whose_nic_is_refused_for_a_moment(site: Site) -> None:
+    site.migrate("hv1", "hv2", left=OFF)
+    site.settle()
+    address = site.address[0].partition("/")[0]
+    taken = TOPOLOGY.replace("libvirt: true", f"libvirt: true, addresses: {{other: {address}}}")
+    site.reader.write(load_text(taken).require(), {})
+    site.late = {"hv2"}
+    site.settle()
+    assert site.reader.read()["site"].refused_nics
+    assert site.reporters() == {"hv2"}
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("10.1.0.0", "10.2.0.0"),
+        ("libvirt: true", "libvirt: true, addresses: {vm1: 10.1.0.9}"),
+        ("web: {subnets: 10.1.0.0/24, libvirt: true", "www: {subnets: 10.1.0.0/24, libvirt: web"),
+    ],
+    ids=["subnet", "assigned address", "renamed network"],
+)
+def test_a_change_and_its_undoing_are_pending_until_the_nic_has_followed(
+    site: Site, old: str, new: str
+) -> None:
+    judges = {host: OutdatedNics(host) for host in site.hosts}
+
+    def pending_hosts() -> set[str]:
+        site.catch_up(site.reader)
+        intent = site.reader.read()
+        done = {"site": Outcome(intent["site"].generation, verified=True, failures={}, pending={})}
+        judged = {host: judge.judge(intent, ObservedDomains(), done) for host, judge in judges.items()}
+        return {host for host, outcomes in judged.items() if not outcomes["site"].verified}
+
+    assert pending_hosts() == set()
+    for text in (TOPOLOGY.replace(old, new), TOPOLOGY):
+        site.reader.write(load_text(text).require(), {})
+        assert pending_hosts() == pending_hosts() == {"hv1"}
+        site.catch_up(site.hosts["hv1"].store)
+        site.hosts["hv1"].report()
+        assert pending_hosts() == set()
+
+
+def test_the_new_host_waits_for_a_former_host_that_still_holds_the_vm(site: Site) -> None:
+    site.migrate("hv1", "hv2")
+    site.stopped = {"hv1"}
+    site.reader.write(load_text(TOPOLOGY.replace("10.1.0.0", "10.2.0.0")).require(), {})
+    site.settle()
+    site.catch_up(site.reader)
+    assert [nic.host for nic in find_outdated_nics(site.reader.read()["site"], "hv2")] == ["hv1"]
