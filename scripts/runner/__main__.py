@@ -34,7 +34,7 @@ REASON_LINE: Final = re.compile(
 
 def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/test", usage="see scripts/test --help")
-    parser.add_argument("--tier", choices=TIERS, default="default")
+    parser.add_argument("--tier", choices=TIERS, default="ci")
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--without-smoke", action="store_true")
     parser.add_argument("--budget", type=float, default=math.inf)
@@ -97,7 +97,7 @@ def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
         pool.say("resumed", f"{len(pool.outcomes)} of {len(required)} units have a result for these files.")
     waiting = [unit for unit in required if unit not in pool.outcomes]
     slow = [unit for unit in waiting if unit.tier == "full"]
-    fills_budget = has_budget and options.tier == "default" and not options.only
+    fills_budget = has_budget and options.tier == "ci" and not options.only
     if fills_budget:
         slow = [unit for unit in units if unit.tier == "full"]
         required += earlier_failures(slow, pool.record)

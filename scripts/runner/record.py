@@ -14,7 +14,7 @@ from scripts.runner.trees import Tree, tree_id
 from scripts.runner.units import USERSPACE, Unit
 
 KEPT_SECONDS: Final = 60 * 24 * 3600
-GUESSED_SECONDS: Final = {"quick": 1, "default": 10, "full": 40}
+GUESSED_SECONDS: Final = {"quick": 1, "ci": 10, "full": 40}
 SLOW_UNIT_FACTOR: Final = 3
 """A unit is guessed to take this much longer if it measures something or runs on the kernel datapath."""
 

@@ -23,7 +23,7 @@ def quick_units(root: Path) -> set[Unit]:
 
 def packet_units(root: Path) -> set[Unit]:
     files = tomllib.loads((root / "tests/smoke.toml").read_text())["packets"]
-    return {Unit(f"tests/{file}", "default") for file in files.values()}
+    return {Unit(f"tests/{file}", "ci") for file in files.values()}
 
 
 def smoke_units(root: Path) -> set[Unit]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-TIERS: Final = ("quick", "default", "full")
+TIERS: Final = ("quick", "ci", "full")
 USERSPACE: Final = "userspace"
 KERNEL: Final = "kernel"
 DEBIAN_KERNEL: Final = "debian-kernel"
@@ -134,5 +134,5 @@ def _can_isolate() -> bool:
 def _kernel_options(unit: Unit) -> list[str]:
     if unit.datapath == DEBIAN_KERNEL:
         return []
-    # The default tier needs no conntrack zones, so it does not wait for the build of a kernel.
+    # The ci tier needs no conntrack zones, so it does not wait for the build of a kernel.
     return ["--built-uml" if unit.tier == "full" else "--uml"]

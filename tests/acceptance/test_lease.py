@@ -11,7 +11,7 @@ from tests.support.installed.packages import prepared_package
 from tests.support.installed.roots import PLAIN_HOST, prepared_root
 from tests.support.scenarios.manual_networks import dhcp_example
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 def test_the_installed_package_serves_dhcp_dns_and_the_manual(hosts: Hosts) -> None:

@@ -23,7 +23,7 @@ from vswitchctl.model.state.holders import Holder, InstalledHolders
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.snapshot import Snapshot
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 UDP = Connection("udp", Ends("10.1.0.2", "10.9.0.1", 5000, 53), Ends("10.9.0.1", "192.0.2.7", 53, 6000))
 TCP = UDP._replace(protocol="tcp")

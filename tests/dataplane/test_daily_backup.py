@@ -60,7 +60,7 @@ def level(settings: Settings, hours_later: float = 0) -> str:
     return " ".join(fault.as_finding().level for fault in backups.find_faults(facts))
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_old_days_go_but_a_busy_day_or_a_wrong_clock_pushes_out_no_more(host: cluster_hosts.Host) -> None:
     from_the_future = [f"{day:06}-209901{day:02}-000000.db" for day in range(1, 21)]
     plant(host, *from_the_future, "mine.db", ".000021-20990121-000000.db.77")

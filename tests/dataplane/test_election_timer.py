@@ -27,7 +27,7 @@ def settle(members: list[Host], expected_ms: int, **settings: int) -> None:
     assert has_the_timer() and has_the_timer()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_timer_grows_with_the_database_and_shrinks_only_by_the_setting() -> None:
     with hosts(3) as members:
         unite(*members)

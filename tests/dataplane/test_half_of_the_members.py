@@ -10,7 +10,7 @@ from vswitchctl.cluster.database.quorum import has_lost_quorum
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.hosts.maintenance.database_member import DatabaseMember
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 def is_needed_for_the_quorum(host: Host) -> bool:

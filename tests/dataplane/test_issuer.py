@@ -14,7 +14,7 @@ from vswitchctl.hosts.membership.client import request_grant
 from vswitchctl.hosts.membership.messages import Grant
 from vswitchctl.pki import authority
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 @pytest.fixture

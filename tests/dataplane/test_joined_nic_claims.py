@@ -155,7 +155,7 @@ def cluster(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
 
 @pytest.mark.parametrize(
     "forgery",
-    [pytest.param(name, marks=[pytest.mark.default] if name == "same domain" else []) for name in FORGERIES],
+    [pytest.param(name, marks=[pytest.mark.ci] if name == "same domain" else []) for name in FORGERIES],
 )
 def test_a_forged_row_changes_nothing_and_is_reported(cluster: Cluster, forgery: str) -> None:
     before = cluster.everywhere()
@@ -206,7 +206,7 @@ def test_a_daemon_cannot_take_a_vm_from_a_host_that_is_alive(cluster: Cluster) -
     )
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_cluster_reassigns_a_vm_and_its_old_host_does_not_get_it_back(cluster: Cluster) -> None:
     before, new_host = cluster.everywhere()[0], cluster.hosts["hv2"]
     arrival = Arrival("hv2", "site", "vm1", ported=False, running=True)
@@ -363,7 +363,7 @@ def host_of_namespace(cluster: Cluster) -> str:
     return placement(cluster.member.read()["site"].topology)["db"]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_host_cannot_take_back_a_declared_node_after_the_seal(cluster: Cluster) -> None:
     write(cluster, WITH_NAMESPACE)
     move_namespace(cluster, "hv1", 1, "hv2")

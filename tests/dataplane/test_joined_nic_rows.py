@@ -27,7 +27,7 @@ from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.load import load_text
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 SITE = """
 name: site

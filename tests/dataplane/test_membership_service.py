@@ -17,7 +17,7 @@ from vswitchctl.hosts.membership.coordinator import Coordinator
 from vswitchctl.hosts.membership.server import MAX_JOIN_BURST
 from vswitchctl.pki import authority, pem
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from vswitchctl.pipeline.meters import bits, meter_text, packets
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import Table
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 NEXT = Table(110, "next", sets=frozenset({"meter"}), next=frozenset({"end"}), matches=frozenset({"out_port"}))
 END = Table(120, "end", sets=frozenset({"output"}), matches=frozenset({"out_port"}))

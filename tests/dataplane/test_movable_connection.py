@@ -10,7 +10,7 @@ import pytest
 from tests.support.traffic.movable_connection import pause
 
 # Recent kernels let only a privileged process attach a filter to a TCP socket.
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 

@@ -24,7 +24,7 @@ from vswitchctl.drivers.netns import open_namespace
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import VethEnd, VethSpec
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 @pytest.fixture

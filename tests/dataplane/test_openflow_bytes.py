@@ -35,7 +35,7 @@ from vswitchctl.pipeline.registers import (
 )
 from vswitchctl.pipeline.tables import Table
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 EVERYTHING = frozenset(FIELDS) | frozenset(REGISTERS)
 SETS = EVERYTHING | {"output", "queue", "conjunction", "controller", "ct", "ct_clear", "learn:learned"}

@@ -16,7 +16,7 @@ from vswitchctl.topology.load import load
 VERSIONS = [f"OpenFlow1{minor}" for minor in range(6)]
 
 EXAMPLES = [
-    pytest.param(path.name, marks=[pytest.mark.default] if path.stem == "nat" else [])
+    pytest.param(path.name, marks=[pytest.mark.ci] if path.stem == "nat" else [])
     for path in sorted(TOPOLOGIES.glob("*.yaml"))
 ]
 

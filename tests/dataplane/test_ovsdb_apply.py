@@ -18,7 +18,7 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.state.resources import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.reconcile.device_diff import difference
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 WAIT = 60.0
 

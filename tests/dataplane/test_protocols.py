@@ -11,7 +11,7 @@ from tests.support.switch.simulated_switches import Switches
 from tests.support.traffic.packets import AUTHENTICATED
 from vswitchctl.model.topology import Topology
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 SERVER, CLIENT = "red0:eth0", "red1:eth0"
 ADDRESSES = {4: ("10.1.0.2", "10.1.0.1"), 6: ("fd00:1::2", "fd00:1::1")}

@@ -20,7 +20,7 @@ from vswitchctl.vms.recovery.release import release_vm
 from vswitchctl.vms.recovery.restarted_vms import RestartedVms
 
 __all__ = ["connect"]
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 server = unclustered_server
 
 TOPOLOGY = """

@@ -23,7 +23,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.punt import Opcode, PacketIn
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 SECONDS = 20
 STRANGER, OUTSIDE = "02:00:00:00:00:66", "02:00:00:00:00:99"

@@ -22,7 +22,7 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.load import load_text
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 @pytest.fixture(scope="module")

@@ -28,7 +28,7 @@ def restored_intent(connect: Open, file: RowFile) -> dict[str, object]:
     return dict(client.read())
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_saved_topologies_follow_each_change(connect: Open, file: RowFile) -> None:
     writer, host, topology = connect(), connect(only_own=True), rich()
     changes = (

@@ -27,7 +27,7 @@ from vswitchctl.intent.full_replica import FullReplica, read_including
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 SECONDS = 60
 """Until a wait counts as failed; nothing here takes this long."""

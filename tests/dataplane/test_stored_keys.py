@@ -24,7 +24,7 @@ from vswitchctl.model.topology import Network
 
 __all__ = ["connect"]
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 def store_extra_keys(server: IntentServer, text: str) -> None:

@@ -21,7 +21,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki.tokens import TokenService
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 SECONDS = 60
 

@@ -15,7 +15,7 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.unixctl import Unixctl
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 FORMER, NEXT = 7, 8
 """Conntrack zones: each is as the table of another host."""

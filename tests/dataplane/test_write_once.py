@@ -19,7 +19,7 @@ from vswitchctl.runtime.time_scale import scaled
 
 __all__ = ["connect"]
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 server = unclustered_server
 

@@ -9,7 +9,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 TWO = """
 name: two

@@ -21,7 +21,7 @@ from tests.support.traffic.dhcp_clients import Dhcp6Client, lease_ipv4
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import PATIENCE, until
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 TOPOLOGY = """
 name: served

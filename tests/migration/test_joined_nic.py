@@ -82,7 +82,7 @@ def echo(talk: subprocess.Popen[str], line: str) -> None:
     assert talk.stdout.readline() == line, talk.communicate()[0]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.both_datapaths
 def test_it_keeps_its_address_its_name_and_its_connections(hosts: GuestLab) -> None:
     with joined(hosts, "joined", "52:54:00:aa:00:07") as address:

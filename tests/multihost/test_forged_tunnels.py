@@ -60,7 +60,7 @@ def written(directory: Path, document: dict[str, Any]) -> Path:
     return file
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("encapsulation", TUNNELS)
 def test_a_guest_without_port_security_reaches_no_other_tenant(
     hosts: dict[str, Host], hv1: Host, tmp_path: Path, encapsulation: str

@@ -24,7 +24,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     [
         100,
         *for_soak(range(101, 105)),
-        pytest.param(105, marks=[pytest.mark.default, pytest.mark.both_datapaths]),
+        pytest.param(105, marks=[pytest.mark.ci, pytest.mark.both_datapaths]),
     ],
 )
 @pytest.mark.soak_on_kernel

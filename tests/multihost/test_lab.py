@@ -32,7 +32,7 @@ from vswitchctl.topology.load import load
 HOSTS = ("hv1", "hv2", "hv3")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_each_host_is_a_machine_of_its_own(lab: Lab) -> None:
     status = lab.status()
     assert tuple(status["hosts"]) == HOSTS
@@ -79,7 +79,7 @@ def test_a_shell_says_where_it_is(lab: Lab) -> None:
         os.close(terminal)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_each_address_is_that_of_the_own_tenant_s_end(lab: Lab) -> None:
     """By real packets between all ends: two tenants have the same addresses on the same hosts."""
     topology = load(lab.file).require()
@@ -115,7 +115,7 @@ def applied(lab: Lab, document: dict[str, Any], directory: Path) -> Iterator[Non
         lab.run("hv1", "vswitchctl", "apply", str(lab.file), "--yes")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_trace_follows_a_packet_to_other_hosts(healed: Lab, tmp_path: Path) -> None:
     for asked in HOSTS:  # on the way, at its end, and on neither
         view = trace(healed, asked, "red-1", "red-2")
@@ -206,7 +206,7 @@ def test_a_verification_is_of_every_host(healed: Lab) -> None:
         healed.run("hv1", "ovs-ofctl", "del-flows", "br-1", "cookie=0/-1,table=0,dl_dst=ff:ff:ff:ff:ff:ff")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_plan_is_of_every_host(healed: Lab, tmp_path: Path) -> None:
     """Also of those where nothing is made by the daemon that is asked; one that is silent is named."""
     file = tmp_path / "moved.yaml"

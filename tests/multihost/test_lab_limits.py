@@ -7,7 +7,7 @@ import pytest
 from tests.support.daemon.service_limits import assert_confined
 from tests.support.lab.labs import Lab
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 def test_the_daemon_of_every_host_is_confined(lab: Lab) -> None:

@@ -50,7 +50,7 @@ def wait_for_direct_tunnel(lab: Lab) -> None:
     until(is_direct, "the tunnel between hv1 and hv3 is used")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_hosts_are_drawn_with_their_nodes(page: Page) -> None:
     show(page, "map/physical")
     wait_until_drawn(page, "[data-kind=host]", {"hv1", "hv2", "hv3"}, set())
@@ -58,7 +58,7 @@ def test_hosts_are_drawn_with_their_nodes(page: Page) -> None:
     assert len(drawn(page, "", "link")) == 8
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_path_is_marked_up_to_the_rule_that_drops(page: Page, lab: Lab) -> None:
     wait_for_direct_tunnel(lab)
     show(page, f"path/{NAME}/red-1/{NAME}/red-3")  # The links of release 0.7 keep working.

@@ -35,7 +35,7 @@ def compare(seed: int) -> Counter:
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(40), marks=pytest.mark.default, id="few"),
+        pytest.param(range(40), marks=pytest.mark.ci, id="few"),
         pytest.param(range(40, 120), id="more"),
         pytest.param(range(120, 600), marks=pytest.mark.soak, id="many"),
     ],

@@ -1,6 +1,6 @@
 """A pytest plugin that puts each test into one tier.
 
-The marker of a test (`quick`, `default` or `full`) names the smallest tier that includes the test.
+The marker of a test (`quick`, `ci` or `full`) names the smallest tier that includes the test.
 `--tier` selects a tier together with the tiers before it. docs/design/write-tests.md says what belongs where.
 """
 

@@ -67,7 +67,7 @@ with socket.socket(family, socket.SOCK_DGRAM) as hearing:
 """
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
 def test_the_web_is_served_to_its_clients_and_nothing_else_is(
     web_acl: tuple[Stack, Path], version: int

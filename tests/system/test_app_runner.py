@@ -181,7 +181,7 @@ def test_a_bad_value_in_the_configuration_gets_one_line(tmp_path: Path, source: 
     assert "LocationInfo" not in line
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_threads_behave_as_under_ryu(tmp_path: Path) -> None:
     source = (ROOT / "tests/support/scenarios/green_threads_app.py").read_text()
     with controller(tmp_path, {"app.py": source}) as process:

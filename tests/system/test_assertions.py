@@ -12,7 +12,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.samples.asserted_shop import NEVER_LINE, RULE_LINE, SHOP, WITHOUT_ASSERTIONS, edited
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 stack = fresh_stack
 

@@ -199,7 +199,7 @@ def test_other_protections_stay_and_no_command_claims_protection(stack: Stack, t
         assert text in result.stdout + result.stderr
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_an_older_connection_is_recorded_correctly_if_its_server_sends_first(
     stack: Stack, tmp_path: Path
 ) -> None:

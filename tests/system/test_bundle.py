@@ -76,7 +76,7 @@ def check(file: Path, secrets: list[str]) -> Bundle:
     return bundle
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_bundle_has_logs_and_flows_but_no_secret_with_and_without_the_daemon(
     stack: Stack, tmp_path: Path
 ) -> None:

@@ -48,7 +48,7 @@ def await_no_tcpdump() -> None:
     until(lambda: not find_tcpdumps(), "tcpdump has exited")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.both_datapaths
 def test_the_file_has_only_the_pings_of_the_endpoint(site: Stack, tmp_path: Path, datapath: str) -> None:
     assert site.vsctl("get", "bridge", "br-seen", "datapath_type") == datapath

@@ -22,7 +22,7 @@ links: [{ends: ["web1:eth0", br0]}, {ends: ["db1:eth0", br0]}]
 """
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_plan_names_a_removed_acl_and_the_traffic_that_it_admits(stack: Stack, tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_text(CLOSED)

@@ -69,7 +69,7 @@ def two(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     return shared
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_lease_has_all_that_a_machine_needs_under_the_strictest_acl(two: Stack, tmp_path: Path) -> None:
     lease = leased("red1", tmp_path)
     wanted = {"ip": "10.1.0.11", "subnet": "255.255.255.0", "router": "10.1.0.1", "mtu": "1400"}

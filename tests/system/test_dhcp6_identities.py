@@ -25,7 +25,7 @@ pytestmark = pytest.mark.both_datapaths
 UUID = bytes(range(16))
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_new_and_cloned_identities_get_the_address_of_their_nic(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11, clone=12)
     pids = dnsmasq_pids()

@@ -28,7 +28,7 @@ def leases(namespace: str) -> tuple[str | None, str | None]:
     return lease_ipv4(namespace), Dhcp6Client(namespace).lease()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_replacement_gets_the_addresses_of_its_predecessor(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11)
     assert leases("old") == ("10.1.0.11", "fd00:1::11")
@@ -62,7 +62,7 @@ def test_a_former_ipv6_address_is_not_renewed(stack: Stack, tmp_path: Path) -> N
     assert client.lease() == "fd00:1::21"
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.soak_on_kernel
 def test_the_name_of_a_deleted_endpoint_stops_resolving(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11, other=12)

@@ -81,7 +81,7 @@ def renew_and_rebind(server_mac: str, reply_address: str) -> list[int]:
 
 
 @pytest.mark.parametrize(
-    ("subnet", "port_security"), [pytest.param(1, True, marks=pytest.mark.default), (2, True), (2, False)]
+    ("subnet", "port_security"), [pytest.param(1, True, marks=pytest.mark.ci), (2, True), (2, False)]
 )
 def test_a_renewal_of_the_old_address_is_refused(
     stack: Stack, tmp_path: Path, subnet: int, port_security: bool

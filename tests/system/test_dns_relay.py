@@ -117,7 +117,7 @@ def networks(received: list[bytes], shared: Stack, tmp_path_factory: pytest.Temp
         )
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("transport", [socket.SOCK_DGRAM, socket.SOCK_STREAM], ids=["udp", "tcp"])
 def test_only_ordinary_queries_reach_the_resolver(received: list[bytes], transport: int) -> None:
     padding = EDNS[:-2] + struct.pack("!HHH", 1204, 12, 1200) + bytes(1200)

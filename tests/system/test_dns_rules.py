@@ -137,7 +137,7 @@ def retransmitted_syns(node):
     return int(dict(zip(names.split(), values.split(), strict=True))["TCPSynRetrans"])
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_rule_allows_the_addresses_of_its_names_and_nothing_else(stack, resolver):
     assert is_blocked("red1", FAR4)
     before = retransmitted_syns("red1")

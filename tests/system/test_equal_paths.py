@@ -81,7 +81,7 @@ def with_acl(document: dict[str, Any]) -> dict[str, Any]:
     return document
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_connections_are_shared_and_trace_and_verify_follow_both_paths(stack: Stack, apply: Apply) -> None:
     apply(fabric(LEAF_SPINE))
     assert min(shares(stack, SPINES, lambda: send_datagrams(200))) > 0.25

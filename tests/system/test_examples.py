@@ -53,9 +53,9 @@ def test_an_example_does_what_it_says_and_leaves_nothing(stack: Stack, file: Pat
     assert stack.vsctl("list-br") == ""
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_all_examples_live_side_by_side(stack: Stack) -> None:
-    files = [file for file in EXAMPLES if file.stem != "fat-tree"]  # It is too slow for the default tier.
+    files = [file for file in EXAMPLES if file.stem != "fat-tree"]  # It is too slow for the ci tier.
     for file in files:
         stack.apply(file)
     for file in files:

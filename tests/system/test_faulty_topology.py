@@ -89,7 +89,7 @@ def dnsmasq_pids() -> set[str]:
     return {pid for namespace in namespaces for pid in run("ip", "netns", "pids", namespace.name).split()}
 
 
-@pytest.mark.parametrize("fault", [pytest.param("internal", marks=pytest.mark.default), "raise"])
+@pytest.mark.parametrize("fault", [pytest.param("internal", marks=pytest.mark.ci), "raise"])
 def test_another_topology_can_be_changed_while_one_does_not_compile(site: Site, fault: str) -> None:
     flows = site.flows("br-red")
     (site.faults / f"{fault}-br-red").touch()

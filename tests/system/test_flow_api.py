@@ -106,7 +106,7 @@ def test_a_route_has_the_documented_keys(stats: Stats, kind: str) -> None:
     assert {frozenset(entry) for entry in stats.read(kind)} == {frozenset(KEYS[kind].split())}
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_flows_agree_with_ovs_ofctl(stats: Stats) -> None:
     flows = stats.read("flow")
     assert sorted(flow["cookie"] for flow in flows) == stats.numbers(r"cookie=(\w+), d", "dump-flows")

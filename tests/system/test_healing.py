@@ -102,7 +102,7 @@ def applied(stack: Stack) -> Stack:
     return stack
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_every_damage_by_hand_is_made_good(applied: Stack) -> None:
     topology = load(FILE).require()
     for damage in DAMAGES:

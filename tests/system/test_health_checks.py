@@ -70,7 +70,7 @@ def wait_for_probes(server: WebServer, count: int) -> None:
     until(lambda: len(server.probe_sources) >= total, f"the server receives {count} probes")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_failed_targets_get_no_connections_and_return(servers: Servers) -> None:
     check_failure_and_return(servers)
 

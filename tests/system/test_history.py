@@ -14,7 +14,7 @@ from vswitchctl.api_client.login import login_name
 
 stack = fresh_stack
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 
 def test_what_was_comes_back(stack: Stack, tmp_path: Path) -> None:

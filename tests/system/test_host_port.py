@@ -59,7 +59,7 @@ def assert_tcp_works(client, server, address):
             assert accepted.recv(5000, socket.MSG_WAITALL)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_host_reaches_an_endpoint_and_is_not_reached(stack, apply):
     assert apply(TOPOLOGY).returncode == 0
     assert_tcp_works(HOST, WEB1, "10.1.0.11")

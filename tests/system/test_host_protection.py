@@ -28,7 +28,7 @@ def protection_findings(stack, code):
     return [finding for finding in stack.json("doctor", code=code) if finding["check"] == "host protection"]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_no_frame_reaches_the_host_with_or_without_the_daemon(stack, tmp_path):
     apply_topology(stack, tmp_path)
     assert reaching_the_host() == set()
@@ -50,7 +50,7 @@ def test_no_frame_reaches_the_host_with_or_without_the_daemon(stack, tmp_path):
     assert not [finding for finding in stack.json("doctor") if finding["check"] == "tc"]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_only_the_filters_of_former_uplinks_are_deleted_from_other_devices(stack, tmp_path):
     """The WireGuard device has a filter with the same handle, and the host's kernel may lack WireGuard."""
     run("ip", "link", "add", "tunnel", "type", "veth", "peer", "name", "former")

@@ -339,7 +339,7 @@ def test_a_connection_that_its_client_has_given_up_is_not_listed(stack, held, tm
     until(lambda: plan_cuts(stack, file, other_address, held) == {"nat"}, "the connection is left out")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_every_command_announces_its_cuts(stack: Stack, held: dict[str, Held], tmp_path: Path) -> None:
     acl = tmp_path / "acl.yaml"
     acl.write_text("[{direction: in, action: allow, protocol: tcp, ports: 22}]")

@@ -28,7 +28,7 @@ def examples(numbers: Iterable[int], always_on_kernel: int | None = None) -> lis
     for seed in numbers:
         marks = []
         if seed in DEFAULT_SEEDS:
-            marks.append(pytest.mark.default)
+            marks.append(pytest.mark.ci)
         if seed in KERNEL_SEEDS:
             marks.append(pytest.mark.both_datapaths)
         if seed != always_on_kernel:

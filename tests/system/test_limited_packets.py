@@ -227,7 +227,7 @@ def test_a_port_over_its_limit_does_not_silence_the_others_of_a_flood(
     assert_limited(20, to_server, "to the limited one")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_limit_drops_packets_that_arrive_without_it(limited: tuple[Stack, Path]) -> None:
     stack, file = limited
 
@@ -243,7 +243,7 @@ def test_a_limit_drops_packets_that_arrive_without_it(limited: tuple[Stack, Path
     assert replies_to_50_pings_at_once() < 50
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.timeout(120)
 def test_dscp_is_on_the_wire(limited: tuple[Stack, Path]) -> None:
     with heard("other") as frames:

@@ -51,7 +51,7 @@ def has_event(stack):
     return is_recorded
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_traffic_avoids_a_held_link(stack, tmp_path):
     apply(stack, fabric(leaf_spine("patch"), LEAVES), tmp_path)
     assert "is held down" in stack.cli("link", "down", "s1", "l1")

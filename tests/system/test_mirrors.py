@@ -19,7 +19,7 @@ from vswitchctl.drivers.unixctl import Unixctl
 @pytest.mark.parametrize(
     ("direction", "keys"),
     [
-        pytest.param("both", ", acls: pings", marks=pytest.mark.default),
+        pytest.param("both", ", acls: pings", marks=pytest.mark.ci),
         ("in", ""),
         ("out", ", port_security: false"),
         pytest.param("both", "", marks=pytest.mark.both_datapaths),

@@ -37,7 +37,7 @@ pytestmark = pytest.mark.both_datapaths
 __all__ = ["translated"]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_tenants_with_the_same_addresses_share_the_way_out_and_in(translated: Stack) -> None:
     with server("far"), server(RED1), server(BLUE1):
         clients = {
@@ -86,7 +86,7 @@ def test_errors_about_translated_packets_reach_their_sender(translated: Stack) -
     assert pings("far", "198.51.100.11", "-t", "3")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_packets_from_outside_with_an_inside_source_are_dropped(translated: Stack) -> None:
     check_inside_sources_are_dropped()
     forged = ("wan-out", "198.51.100.11", "--tcp", "80", "--packet", "ip_src=10.1.0.12")

@@ -100,7 +100,7 @@ def file(tmp_path: Path) -> Iterator[Path]:
         yield path
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_next_hop_is_down_until_it_replies(stack: Stack, file: Path) -> None:
     stack.apply(file)
     until(lambda: next_hops(stack) == all_ok_except(VIRTUAL_IP), "only the virtual IP has no holder")

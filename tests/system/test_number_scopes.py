@@ -65,7 +65,7 @@ def test_a_port_does_not_inherit_the_refused_addresses_of_a_deleted_one(stack: S
     assert forged not in stack.ofctl("dump-flows", "br-red")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_second_holder_of_a_zone_is_blocked_and_reported(stack: Stack, tmp_path: Path) -> None:
     zones = {}
     for tenant in ("red", "blue"):

@@ -113,7 +113,7 @@ def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
 
 
 @pytest.mark.both_datapaths
-@pytest.mark.default
+@pytest.mark.ci
 def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path) -> None:
     topology = with_managed_part(guide_topology(tmp_path))
     assert "decides what passes s1, s2" in apply(stack, tmp_path, topology)

@@ -131,7 +131,7 @@ def test_blue_gets_all_resets_and_log_lines_while_red_floods(tenants: Stack, kin
     assert len(logged_ports_of_blue(tenants, first)) == 30
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_each_tenant_has_its_own_meter_also_after_the_meters_were_deleted(tenants: Stack) -> None:
     meters = {view["entity"]: view["id"] for view in tenants.json("meters") if view["limits"] == "packet-ins"}
     assert meters.keys() == {"tenants/red", "tenants/blue"}

@@ -123,7 +123,7 @@ def result_of(stack: Stack, *arguments: str, code: int = 0) -> dict:
     return result
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_one_pair_and_all_pairs_get_their_replies(stack: Stack, tmp_path: Path) -> None:
     apply(stack, tmp_path, lan(3))
     assert "3 pings, 0 lost" in stack.cli("ping", "h1", "h2", "--timeout", "60")

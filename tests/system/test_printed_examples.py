@@ -100,7 +100,7 @@ def test_the_example_of_the_readme_prints_what_the_readme_shows(stack: Stack, tm
     assert " ".join(shown.splitlines()) in refused.stderr  # The README wraps the long line.
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: Stack, tmp_path: Path) -> None:
     (program,) = documents.blocks("python", "README.md")
     (tmp_path / "square.py").write_text(program.text)

@@ -37,7 +37,7 @@ def environment() -> Iterator[dict[str, str]]:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.timeout(SECONDS)
 def test_quickstart_shows_what_is_expected_and_leaves_nothing(environment: dict[str, str]) -> None:
     before = machine()

@@ -103,7 +103,7 @@ def test_settings_are_kept_unless_others_are_given(stack: Stack) -> None:
         stack.cli("up")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_up_after_a_kill_starts_another_daemon(applied: Stack) -> None:
     """The old one still ends: it follows its streams for up to 2 s."""
     with following(applied, "events", "--follow") as (_, follower):

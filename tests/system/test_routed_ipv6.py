@@ -52,7 +52,7 @@ ip route add 2001:db8::/32 via 2001:db8::2
 """
 
 
-@pytest.mark.parametrize("next_hop", [pytest.param("fe80::1", marks=pytest.mark.default), "2001:db8::1"])
+@pytest.mark.parametrize("next_hop", [pytest.param("fe80::1", marks=pytest.mark.ci), "2001:db8::1"])
 def test_only_a_router_with_an_ipv6_route_is_open(stack, tmp_path, next_hop):
     file = tmp_path / "t.yaml"
     file.write_text(TOPOLOGY.replace("NEXT_HOP", next_hop))

@@ -117,7 +117,7 @@ def routed(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
         stack.cli("destroy", "routing", "--yes")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_networks_of_a_router_reach_each_other_and_their_gateways(routed: tuple[Stack, Path]) -> None:
     for version in VERSIONS:
         assert all(pings("web", address[version]) for address in (DB, NEAR, GATEWAY))
@@ -127,7 +127,7 @@ def test_networks_of_a_router_reach_each_other_and_their_gateways(routed: tuple[
         assert "ttl=63" in ping("web", DB[version]), "one hop"
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_acls_hold_behind_the_gateway(routed: tuple[Stack, Path]) -> None:
     """`db` is on another bridge than `web`, `near` on the same."""
     for version in VERSIONS:
@@ -182,7 +182,7 @@ def test_rules_that_reject_tell_senders_in_other_networks(routed: tuple[Stack, P
             )
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_way_out_leads_by_the_uplink_and_back(routed: tuple[Stack, Path]) -> None:
     until_pinged("web", INTERNET, "the site's router has said its MAC")
     assert pings("db", INTERNET)

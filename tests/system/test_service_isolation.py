@@ -74,7 +74,7 @@ def paused_keeper() -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_service_forwards_nothing_past_the_acls(service: Host) -> None:
     inside("sysctl", "-qw", "net.ipv4.ip_forward=1", namespace=service.namespace)
     assert forwarded_to_victim(service) == set()
@@ -166,7 +166,7 @@ def test_no_other_port_of_the_namespace_is_reachable(service: Host) -> None:
             listener.recv(100)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_an_endpoint_cannot_decline_the_ipv4_address_of_another(service: Host) -> None:
     send_to_service(service, decline_frame(VICTIM))
     assert lease_ipv4(VICTIM.namespace) == VICTIM.ip

@@ -34,7 +34,7 @@ def run_as_daemon(directory: Path, code: str, *wrapper: str) -> str:
     return run(*wrapper, sys.executable, str(script), "run", env=confining(os.environ)).strip()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_daemon_is_confined_and_stays_so_after_a_restart(stack: Stack) -> None:
     assert_confined(stack.daemon_pid())
     stack.cli("restart")

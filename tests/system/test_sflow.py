@@ -40,7 +40,7 @@ def create_row_by_hand(stack: Stack) -> str:
 
 
 @pytest.mark.both_datapaths
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_collector_counts_the_packets(stack: Stack, tmp_path: Path) -> None:
     check_samples(stack, tmp_path)
 

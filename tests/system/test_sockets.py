@@ -15,7 +15,7 @@ from tests.support.paths import TOPOLOGIES
 
 stack = fresh_stack
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 CONNECT = """
 import json, os, socket, sys

@@ -222,7 +222,7 @@ def honest(me: Host) -> dict[str, bytes]:
     }  # fmt: skip
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_host_sends_as_itself_and_as_nobody_else(edge: Stack) -> None:
     assert delivered(HOST, honest(HOST)) == set(honest(HOST))
     attacks = {**poison(HOST, SERVER), **pose(HOST, SERVER), **rogue(HOST)}
@@ -230,7 +230,7 @@ def test_a_host_sends_as_itself_and_as_nobody_else(edge: Stack) -> None:
     assert delivered(HOST, attacks) == set()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_without_port_security_the_same_frames_get_through(edge: Stack) -> None:
     """Which is what shows that the test before it is one."""
     attacks = {**poison(FREE, SERVER), **pose(FREE, SERVER), **rogue(FREE), **honest(FREE)}
@@ -245,7 +245,7 @@ def test_an_interface_without_addresses_has_its_mac_checked_alone(edge: Stack) -
     assert delivered(BARE, rogue(BARE)) == set()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("removed_key", ["dhcp_server", "router"])
 def test_each_exemption_permits_only_its_own_messages(stack: Stack, tmp_path: Path, removed_key: str) -> None:
     file = tmp_path / "edge.yaml"
@@ -366,7 +366,7 @@ def test_answers_are_right_and_a_conflict_is_told_to_the_newcomer_alone(edge: St
     assert not answers(HOST, pair), "an address that may move is not answered for"
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_tenants_with_the_same_addresses_get_their_own_answers(edge: Stack) -> None:
     blue = Host("ed-blue1", HOST.mac, HOST.ip, HOST.ip6)
     for host, mac in ((HOST, VICTIM.mac), (blue, "02:00:00:00:b7:09")):

@@ -5,7 +5,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.paths import ROOT
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 ISOLATED = str(ROOT / "scripts/isolated")
 

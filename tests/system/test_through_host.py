@@ -95,7 +95,7 @@ def exit_faults(stack):
     return [view for view in faults if view["kind"] == "exit" and view["health"] != "ok"]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_endpoints_reach_the_outside_and_are_reached(stack, applied):
     assert (
         "gained tcp 8080, udp 8080: outside → web1:eth0, through the host's address, inside port 80"

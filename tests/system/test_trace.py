@@ -50,7 +50,7 @@ def test_every_pair_of_an_example_is_traced_as_packets_go(stack: Stack, file: st
     assert wrong == []
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
 def test_acls_are_traced_as_packets_meet_them(web_acl: tuple[Stack, Path], version: int) -> None:
     stack, _ = web_acl
@@ -74,7 +74,7 @@ def test_acls_are_traced_as_packets_meet_them(web_acl: tuple[Stack, Path], versi
         assert delivered == pings(source, address[version], ANSWERED if delivered else SILENCE)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_verdict_names_the_rule_and_its_line(web_acl: tuple[Stack, Path]) -> None:
     stack, file = web_acl
     lines = file.read_text().splitlines()

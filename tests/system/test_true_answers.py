@@ -33,7 +33,7 @@ The file does not say what lies behind a host, and only stateful ACLs and NAT tr
 """
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_answers_agree_with_the_packets_of_a_few_changes(surrounded, tmp_path):
     trial = Trial(surrounded, tmp_path / "random.json", seed=0)
     trial.change()

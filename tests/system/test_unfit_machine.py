@@ -10,7 +10,7 @@ from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.paths import ROOT
 
-pytestmark = pytest.mark.default
+pytestmark = pytest.mark.ci
 
 README_COMMANDS = ("scripts/quickstart", "scripts/test")
 

@@ -91,7 +91,7 @@ def unknowns(stack: Stack) -> list[str]:
     return list(dict.fromkeys(unknown["kind"] for unknown in view["unknowns"]))
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_action_normal_is_admitted_by_verify_trace_and_status(apart: Stack) -> None:
     apart.ofctl("add-flow", "br0", "priority=65001,actions=NORMAL")
     wait_for_leak()

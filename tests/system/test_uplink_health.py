@@ -23,7 +23,7 @@ def restart_daemon(stack):
     until(lambda: stack.in_sync("bonded"), "the topology is in sync again")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_an_uplink_is_set_up_and_a_pulled_cable_is_reported(stack, tmp_path):
     with rack_switch(["wan0"]) as switch:
         run("ip", "link", "set", "wan0", "down")

@@ -115,7 +115,7 @@ def test_matrix_traces_and_packets_agree_on_rules_of_all_kinds(stack: Stack, tmp
     ]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_flow_by_hand_that_drops_and_one_that_allows_are_named(web: Stack) -> None:
     web.ofctl("add-flow", "br-web", "table=90,priority=65535,tcp,tcp_dst=80,actions=drop")
     done = web.call("verify", "web-acl")
@@ -146,7 +146,7 @@ def test_a_flow_by_hand_that_drops_and_one_that_allows_are_named(web: Stack) -> 
     )
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_leak_between_tenants_is_a_counterexample(stack: Stack) -> None:
     stack.apply(TOPOLOGIES / "two-tenants.yaml")
     red, blue = port_of(stack, "br-a", "red-web1:eth0"), port_of(stack, "br-a", "blue-web1:eth0")

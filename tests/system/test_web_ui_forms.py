@@ -61,7 +61,7 @@ def open_office(stack: Stack, browser: Browser, tmp_path: Path) -> Iterator[Open
         yield apply_and_open
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_everyday_tasks_need_no_editor(open_office: OpenOffice) -> None:
     do_everyday_tasks(open_office())
 

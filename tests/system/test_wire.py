@@ -179,7 +179,7 @@ def fragments(a: Host, b: Host, version: int, number: int, body: bytes, at: int)
     return parts[0], parts[1]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @VERSIONS
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)], ids=["in order", "last first"])
 def test_fragments_are_judged_by_the_packet_they_are_of(
@@ -232,7 +232,7 @@ def tagged(frame: bytes, vid: int, ethertype: int = VLAN) -> bytes:
     return frame[:12] + struct.pack("!HH", ethertype, vid) + frame[12:]
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_tag_from_an_endpoint_leads_nowhere(wire: Stack) -> None:
     """Neither into its own network nor into another one, whatever the tag says: vid 10 is lan, 20 is same."""
     plain = frames.ethernet(BLUE1.mac, BLUE2.mac, EXPERIMENT, b"plain")
@@ -251,7 +251,7 @@ def test_a_tag_from_an_endpoint_leads_nowhere(wire: Stack) -> None:
         assert not heard & (bare | set(tries.values()))
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_two_tenants_of_the_same_addresses_and_macs_do_not_hear_each_other(wire: Stack) -> None:
     for sender, own, foreign in ((BLUE1, BLUE2, SERVER), (CLIENT, SERVER, BLUE2)):
         said = {

@@ -173,7 +173,7 @@ def find_patches(source: str) -> set[str]:
     return (used & IMPORT_SYSTEM) | (changed - PUBLIC_SETTINGS)
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 def test_no_product_module_patches_a_library() -> None:
     paths = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
     patches = {str(path.relative_to(ROOT)): find_patches(path.read_text()) for path in paths}
@@ -186,7 +186,7 @@ def list_patched_names() -> set[str]:
     return {name for name in names if name.partition(".")[0] not in sys.stdlib_module_names}
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_each_patch_still_has_its_target() -> None:
     """This needs a new process, because other tests have applied some of the patches."""
     program = """if True:
@@ -201,7 +201,7 @@ def test_each_patch_still_has_its_target() -> None:
     assert set(missing.split()) == ADDED_NAMES
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.parametrize("subclass", OVERRIDDEN_METHODS)
 def test_each_subclass_still_overrides_its_methods(subclass: str) -> None:
     ours = resolve_name(f"vswitchctl.{subclass}")
@@ -210,7 +210,7 @@ def test_each_subclass_still_overrides_its_methods(subclass: str) -> None:
     assert overriding == set(OVERRIDDEN_METHODS[subclass].split())
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_each_overridden_library_has_an_upper_bound() -> None:
     bases = {resolve_name(f"vswitchctl.{subclass}").__base__.__module__ for subclass in OVERRIDDEN_METHODS}
     overridden = {canonicalize_name(name.partition(".")[0]) for name in list_patched_names() | bases}

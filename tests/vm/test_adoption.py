@@ -30,7 +30,7 @@ def on_virbr0(host):
 
 
 @pytest.mark.parametrize(
-    "prepare", [pytest.param(on_br0, marks=[pytest.mark.default, pytest.mark.both_datapaths]), on_virbr0]
+    "prepare", [pytest.param(on_br0, marks=[pytest.mark.ci, pytest.mark.both_datapaths]), on_virbr0]
 )
 def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare, datapath):
     bridge, nic = prepare(host)

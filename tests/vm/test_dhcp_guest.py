@@ -7,7 +7,7 @@ import pytest
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.default, pytest.mark.both_datapaths]
+pytestmark = [pytest.mark.ci, pytest.mark.both_datapaths]
 
 MAC = "52:54:00:aa:00:01"
 

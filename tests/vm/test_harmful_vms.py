@@ -46,7 +46,7 @@ def reasons(stack: HypervisorStack) -> str:
     return " ".join(entity["reason"] for entity in stack.get("/topologies/red")["entities"])
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_vm_with_the_mac_address_of_a_next_hop_is_refused(host: Hypervisor, stack: HypervisorStack) -> None:
     stack.apply_text(BLUE)
     until(host.pings, "blue forwards")

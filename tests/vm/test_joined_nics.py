@@ -62,7 +62,7 @@ def networks(host: Hypervisor) -> dict[str, list[str]]:
     return {row.split()[0]: row.split()[1:] for row in host.virsh("net-list", "--all").splitlines() if row}
 
 
-@pytest.mark.default
+@pytest.mark.ci
 @pytest.mark.both_datapaths
 def test_a_guest_is_in_the_network_that_its_nic_names(host: Hypervisor, stack: HypervisorStack) -> None:
     """With an address, under the ACLs of its port group, and so it stays while daemons come and go."""

@@ -89,7 +89,7 @@ def test_an_endpoint_without_a_line_would_be_noticed_and_is_closed_to_tenants() 
     assert more == {"GET /new": (V, False), "PATCH /new": (O, False)}
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.parametrize("call", TABLE)
 def test_each_caller_hears_what_the_table_says(callers: Callers, call: str) -> None:
     ask = TABLE[call]

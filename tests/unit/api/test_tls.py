@@ -276,7 +276,7 @@ def test_a_key_that_others_can_read_is_refused(short_tmp: Path, files: authority
     assert refused.value.remedy == f"to restrict access, run: chmod 0600 {files.key}"
 
 
-@pytest.mark.default  # It needs root.
+@pytest.mark.ci  # It needs root.
 def test_a_key_of_somebody_else_is_refused(short_tmp: Path, files: authority.Directory) -> None:
     os.chown(files.key, 65534, -1)
     with pytest.raises(UserError, match="belongs to user ID 65534"):

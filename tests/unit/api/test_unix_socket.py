@@ -119,7 +119,7 @@ def test_a_path_too_long_for_a_socket_says_so(path: Path) -> None:
         bind_socket(path.parent / ("x" * SOCKET_PATH_MAX))
 
 
-@pytest.mark.default  # It needs root.
+@pytest.mark.ci  # It needs root.
 def test_another_user_is_refused_even_on_an_open_socket(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(PeerCheckedProtocol, "allowed", frozenset({os.geteuid() + 1}))
     with running(new_server(path)), http_client(path) as http:
@@ -129,7 +129,7 @@ def test_another_user_is_refused_even_on_an_open_socket(path: Path, monkeypatch:
     assert f"user ID {os.geteuid()}" in answer.json()["detail"]
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_serve_returns_on_a_signal(path: Path, number: signal.Signals) -> None:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

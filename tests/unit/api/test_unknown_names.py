@@ -97,7 +97,7 @@ def test_every_route_refuses_an_unknown_field(root: httpx.Client) -> None:
             assert answer.json()["detail"].endswith("has no field 'nonsense'"), call
 
 
-@pytest.mark.default  # Building the OpenAPI document is too slow for the quick tier.
+@pytest.mark.ci  # Building the OpenAPI document is too slow for the quick tier.
 def test_the_openapi_document_has_the_same_parameters_and_allows_no_other_fields(root: httpx.Client) -> None:
     described = root.get(root.base_url.join("/openapi.json")).json()
     for path, operations in described["paths"].items():

@@ -38,7 +38,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 
-pytestmark = pytest.mark.default  # Starting so many commands is too slow for the quick tier.
+pytestmark = pytest.mark.ci  # Starting so many commands is too slow for the quick tier.
 
 LISTS: dict[str, type[View]] = {
     "topologies": TopologyView,

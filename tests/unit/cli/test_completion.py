@@ -77,7 +77,7 @@ def completed(cli: CommandLine, line: str) -> list[str]:
     return done.stdout.split()
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.parametrize(
     ("line", "offered"),
     [
@@ -129,7 +129,7 @@ def test_a_daemon_on_another_machine_is_asked_with_its_token(tmp_path: Path, cli
         assert completed(elsewhere, f"vswitchctl --socket {cli.socket} destroy p") == ["pair"]
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 def test_a_daemon_that_is_silent_is_not_waited_for(cli: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(DEADLINE)

@@ -22,7 +22,7 @@ from vswitchctl.cli.common.document import MAX_YAML_BYTES, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
 from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
-pytestmark = pytest.mark.default  # Starting so many commands is too slow for the quick tier.
+pytestmark = pytest.mark.ci  # Starting so many commands is too slow for the quick tier.
 
 AS_NOBODY = (
     *("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"),

@@ -51,7 +51,7 @@ def test_every_read_goes_by_tcp_as_by_the_socket(cli: CommandLine, local: Comman
         assert (far.code, far.out) == (0, near.out), far.err
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 def test_calls_that_are_too_many_are_made_again_when_the_daemon_says(tmp_path: Path) -> None:
     with served_tls(ApiLimits(rate=1.0, burst=1)) as api:
         keep(tmp_path / "token", api.secret(Role.OPERATOR))

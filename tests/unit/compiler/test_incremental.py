@@ -95,7 +95,7 @@ def alike(found: DesiredState, expected: DesiredState) -> bool:
     }  # fmt: skip
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @SLOW
 @given(SEEDS)
 def test_change_by_change_gives_what_one_compile_gives(seed: int) -> None:
@@ -112,7 +112,7 @@ def test_change_by_change_gives_what_one_compile_gives(seed: int) -> None:
         assert alike(again.compile(intent, facts), Compiler(apps).compile(intent, facts))
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @SLOW
 @given(SEEDS)
 def test_so_it_does_when_ports_come_and_go(seed: int) -> None:

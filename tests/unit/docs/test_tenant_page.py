@@ -130,7 +130,7 @@ def api() -> Iterator[ServedTls]:
         yield served
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.parametrize("command", sorted(COMMANDS.values()))
 def test_a_command_does_what_the_page_says(api: ServedTls, tmp_path: Path, command: str) -> None:
     (tmp_path / "token").touch(0o600)

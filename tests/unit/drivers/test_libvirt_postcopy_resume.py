@@ -7,7 +7,7 @@ import pytest
 from vswitchctl.drivers.libvirt.migration_job import resume_command
 from vswitchctl.model.views.vms import MigrationRequest
 
-pytestmark = pytest.mark.default  # This test needs virsh.
+pytestmark = pytest.mark.ci  # This test needs virsh.
 
 
 def test_virsh_has_each_option_of_the_command_that_resumes_a_post_copy_migration():

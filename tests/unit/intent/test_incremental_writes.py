@@ -84,7 +84,7 @@ def put_namespace(client: Client, name: str, source: str) -> Stored:
     return client.submit(NodeRequest("t", name, document, source, is_checked=False))
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.usefixtures("compare_rows")
 @pytest.mark.parametrize("seed", range(2))
 def test_a_follower_reads_the_same_as_a_new_client(server: IntentServer, connect: Open, seed: int) -> None:

@@ -157,7 +157,7 @@ def test_a_name_that_matches_no_unit_is_refused(project):
 
 @pytest.mark.filterwarnings("ignore:Using fork")  # Other tests import eventlet, which the child never uses.
 def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
-    project.add("a", tier="default")
+    project.add("a", tier="ci")
     failed = project.add(
         "b",
         "assert False\ndef test_slow(): pid.write_text(str(os.getpid())); time.sleep(wait)",
@@ -194,35 +194,35 @@ def test_the_smoke_tests_and_the_rest_run_each_unit_of_the_tier_once(project):
     project.write("tests/smoke.toml", 'left_out = ["unit/*slow*"]\npackets.acls = "system/test_acl.py"')
     project.add("fast", tier="quick", folder="unit")
     project.add("slow", tier="quick", folder="unit")
-    project.add("nat", tier="default")
+    project.add("nat", tier="ci")
     with pytest.raises(SystemExit, match="names tests/system/test_acl"):
         project.run("--smoke")
-    project.add("acl", tier="default")
+    project.add("acl", tier="ci")
     assert project.run("--smoke") == PASSED
     assert sorted(project.ran()) == ["acl", "fast"]
     assert project.run("--without-smoke") == PASSED
     assert sorted(project.ran()) == ["nat", "slow"]
 
 
-def test_a_budget_goes_to_the_default_tier_failures_changes_and_then_the_rest(project, capsys):
+def test_a_budget_goes_to_the_ci_tier_failures_changes_and_then_the_rest(project, capsys):
     project.add("rest")
     project.add("nat")
     project.add("too_long", seconds=4000)
     project.add("for_releases", folder="bench")
     failed = project.add("failed")
-    project.add("default", tier="default")
+    project.add("ci", tier="ci")
     project.commit()
     record = project.record()
     record.add(failed, record.add_tree(working_tree(project.root)), passed=False, seconds=1)
     project.write("src/nat/app.py", "")
     assert project.run("--budget=60", seconds=3600) == PASSED
-    assert project.ran() == ["default", "failed", "nat", "rest"]
+    assert project.ran() == ["ci", "failed", "nat", "rest"]
     assert "Left out: 2 units" in capsys.readouterr().out
 
 
 def test_a_unit_that_outlasts_the_budget_is_stopped_without_a_result(project, monkeypatch):
     monkeypatch.setattr(Unit, "start_seconds", 0)
-    project.add("endless", "time.sleep(1000)", tier="default", seconds=0)
+    project.add("endless", "time.sleep(1000)", tier="ci", seconds=0)
     assert project.run("--budget=1", seconds=1) == INCOMPLETE
     assert project.record().results == []
 

@@ -10,9 +10,9 @@ from scripts.runner.units import Unit
 from tests.support.paths import ROOT
 
 SUITE = {
-    "unit/test_plain.py": "def test_unit(): pass\n@pytest.mark.default\ndef test_browser(): pass\n",
+    "unit/test_plain.py": "def test_unit(): pass\n@pytest.mark.ci\ndef test_browser(): pass\n",
     "system/test_unmarked.py": "def test_unmarked(): pass\n",
-    "system/test_marked.py": "pytestmark = pytest.mark.default\n"
+    "system/test_marked.py": "pytestmark = pytest.mark.ci\n"
     "def test_ping(): pass\n@pytest.mark.full\ndef test_rate(): pass\n",
 }
 
@@ -49,7 +49,7 @@ def selected(directory, files, *options):
     ("tier", "names"),
     [
         ("quick", ["unit"]),
-        ("default", ["browser", "ping", "unit"]),
+        ("ci", ["browser", "ping", "unit"]),
         ("full", ["browser", "ping", "rate", "unit", "unmarked"]),
     ],
 )
@@ -79,7 +79,7 @@ def test_the_database_server_is_found_without_the_path_of_root(tmp_path):
 def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):
     files = {
         "tests/multihost/test_a.py": "def test_plain(): pass\n"
-        "@pytest.mark.default\n@pytest.mark.both_datapaths\ndef test_both(): pass\n"
+        "@pytest.mark.ci\n@pytest.mark.both_datapaths\ndef test_both(): pass\n"
         "@pytest.mark.alone\n@pytest.mark.both_datapaths\ndef test_rate(): pass\n",
         "tests/kernel/test_b.py": "@pytest.mark.both_datapaths\ndef test_module(): pass\n"
         "@pytest.mark.debian_kernel\ndef test_kvm(): pass\n",
@@ -92,7 +92,7 @@ def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):
         runs += [(name, unit.datapath, unit.tier, unit.alone) for name in names]
     assert sorted(runs) == [
         ("both", "kernel", "full", False),
-        ("both", "userspace", "default", False),
+        ("both", "userspace", "ci", False),
         ("kvm", "debian-kernel", "full", False),
         ("module", "kernel", "full", False),
         ("plain", "userspace", "full", False),
@@ -101,8 +101,8 @@ def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):
     ]
 
 
-def test_a_measurement_in_the_default_tier_is_refused(tmp_path):
-    text = "@pytest.mark.default\n@pytest.mark.alone\ndef test_rate(): pass\n"
+def test_a_measurement_in_the_ci_tier_is_refused(tmp_path):
+    text = "@pytest.mark.ci\n@pytest.mark.alone\ndef test_rate(): pass\n"
     result = collect(tmp_path, {"system/test_rate.py": text})
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
-    assert "system/test_rate.py::test_rate is in the default tier" in result.stderr
+    assert "system/test_rate.py::test_rate is in the ci tier" in result.stderr

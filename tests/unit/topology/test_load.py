@@ -137,7 +137,7 @@ def test_a_pair_of_aliases_nested_too_deep_is_a_finding() -> None:
     assert "aliases expanded, the document is nested more than 32 levels deep" in the_error(load_text(text))
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 def test_a_document_full_of_errors_reports_them_all_without_losing_time() -> None:
     """Each unknown node asks for the nearest of thousands: guessing must stop, reporting must not."""
     nodes = "".join(f"  node-{number}: {{kind: bridge}}\n" for number in range(3000))

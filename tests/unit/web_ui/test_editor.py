@@ -41,7 +41,7 @@ def small_topology(api: ServedTls) -> None:
         http.put("/topologies/small?wait=20&file=s.yaml", content=SMALL, headers=headers).raise_for_status()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_an_edit_outlives_a_visit_to_another_view(open_ui: OpenUi) -> None:
     page = open_ui("edit/small", role=Role.OPERATOR)
     expect(page.get_by_role("main")).to_contain_text("This text is regenerated")
@@ -60,7 +60,7 @@ def test_an_edit_outlives_a_visit_to_another_view(open_ui: OpenUi) -> None:
         expect(editor(page)).to_have_text(f"name: größe-{encoding}")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_an_error_is_shown_at_its_line_and_a_note_does_not_prevent_a_plan(open_ui: OpenUi) -> None:
     page = open_ui("edit/small", role=Role.OPERATOR)
     findings = page.get_by_role("list", name="Errors and warnings").get_by_role("button")
@@ -80,7 +80,7 @@ def test_an_error_is_shown_at_its_line_and_a_note_does_not_prevent_a_plan(open_u
     expect(preview(page)).to_contain_text("<b>not bold</b>")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_rule_form_changes_only_its_line(open_ui: OpenUi, api: ServedTls) -> None:
     place = {"topology": "small", "generation": 1, "acl": "unused"}
     api.service.rule_views = (AclRuleView(**EXAMPLES["AclRuleView"] | place),)
@@ -129,7 +129,7 @@ def test_a_viewer_follows_a_link_to_a_line_but_cannot_apply(open_ui: OpenUi) -> 
     expect(button(page, "Apply")).to_have_count(0)
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_destroyed_topology_is_in_the_history_and_can_be_restored(open_ui: OpenUi, api: ServedTls) -> None:
     with api.client(api.secret(role=Role.OPERATOR)) as http:
         http.put("/topologies/pair?wait=20", json=document()).raise_for_status()

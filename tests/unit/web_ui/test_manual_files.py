@@ -35,7 +35,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return directory
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 def test_the_daemon_serves_every_built_file_in_a_sandbox(api: ServedTls, manual_site: Path) -> None:
     files = [path for path in manual_site.rglob("*") if path.is_file() and path.suffix != ".sha256"]
     assert manual_site / "how-to/install.html" in files

@@ -12,7 +12,7 @@ from playwright.sync_api import Browser, Error, Page, expect
 from tests.support.api.served_tls import ServedTls
 from tests.support.browser import TIMEOUT_MS, assert_accessible, save_screenshot
 
-pytestmark = [pytest.mark.default, pytest.mark.usefixtures("manual_site")]
+pytestmark = [pytest.mark.ci, pytest.mark.usefixtures("manual_site")]
 
 
 @pytest.fixture(params=["daemon", "disk"])

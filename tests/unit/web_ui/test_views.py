@@ -46,7 +46,7 @@ def refresh(page: Page) -> None:
     page.evaluate("window.dispatchEvent(new Event('online'))")
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_a_tenant_sees_only_its_own_objects_and_faults(open_ui, api) -> None:
     """A request that the daemon refuses to a tenant would fail this test with an error in the console."""
     page = open_ui("vms", tenant="red")
@@ -76,7 +76,7 @@ def test_a_tenant_sees_only_its_own_objects_and_faults(open_ui, api) -> None:
     expect(page.locator("#health.ok")).to_be_visible()
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_actions_follow_the_role_of_the_token(open_ui, api) -> None:
     page = open_ui(f"node/{NAME}/red-1", expected=["status of 401", "net::ERR_.*/api/"])
     expect(page.locator(".view-header button")).to_have_text(["Verify"])
@@ -255,7 +255,7 @@ def healthy_page(open_ui, api) -> Page:
     return page
 
 
-@pytest.mark.default
+@pytest.mark.ci
 def test_the_header_does_not_look_fine_while_the_health_is_unknown(healthy_page: Page) -> None:
     page = healthy_page
     page.route("**/health?*", lambda route: route.fulfill(status=503, json={"detail": "overloaded"}))

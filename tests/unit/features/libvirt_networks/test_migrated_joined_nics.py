@@ -115,7 +115,7 @@ def site(connect: Open, monkeypatch: pytest.MonkeyPatch) -> Site:
     return Site(connect, monkeypatch)
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.ci  # It is too slow for the quick tier.
 @pytest.mark.parametrize("leaves_a_row", [False, True], ids=["all daemons run", "a daemon stops"])
 @pytest.mark.parametrize("route", ["123", "121", "1234", "1232", "1231", "12121"])
 def test_a_vm_that_is_shut_off_stays_on_its_last_host(site: Site, route: str, leaves_a_row: bool) -> None:
