@@ -77,7 +77,7 @@ def test_a_chosen_address_holds_through_a_migration_and_a_new_vm(site: GuestLab)
     assert until(lambda: nic_on(site, "hv2"), "hv3 knows the new host")["addresses"] == [f"{ADDRESS}/24"]
     check_address_name_and_acl(site)
 
-    # hv1 would keep its record of the old VM for a minute, and the new VM would then be only a namesake.
+    # If hv1 kept its record of the old VM, the new VM would be only a namesake.
     site.virsh("hv2", "destroy", "shop")
     site.virsh("hv2", "undefine", "shop")
     assert install(site, "hv2") == ADDRESS
