@@ -133,7 +133,7 @@ class TenantTrace:
         return own.model_copy(update={"text": _describe_stage(own, own_way)})
 
     def _may_read_text(self, stage: Stage) -> bool:
-        if self._is_foreign(stage):
+        if self._is_foreign(stage) or stage.kind == "vlan":  # The latter names an uplink or its LAN.
             return False
         if self._stays_inside:
             return True
@@ -149,7 +149,9 @@ class TenantTrace:
 
 def _describe_stage(stage: Stage, way: Way) -> str:
     if way.verdict == "unknown" and stage.kind in ("switch", "destination"):
-        return f"the trace cannot tell whether the packet arrives after bridge {stage.bridge}"
+        return _describe_undecided(stage, way)
+    if not stage.stops and stage.kind == "vlan" and stage.to_host:
+        return f"the packet leaves bridge {stage.bridge} and crosses the physical LAN to host {stage.to_host}"
     if not stage.stops and stage.kind != "destination":
         return _PASSED_STAGES.get(stage.kind, "bridge {bridge} forwards the packet").format_map(vars(stage))
     if way.reached and way.verdict in ("delivered", "answered", "elsewhere"):
@@ -160,3 +162,10 @@ def _describe_stage(stage: Stage, way: Way) -> str:
     if way.hops and way.hops[-1].table == EXIT_GUARD.name:
         return "dropped: the exit host does not accept this packet"
     return f"the packet does not get from bridge {stage.bridge} to its destination"
+
+
+def _describe_undecided(stage: Stage, way: Way) -> str:
+    own_ends = [end for end in way.reached if end != OUTSIDE]
+    if own_ends:
+        return f"the packet reaches {list_some(own_ends)}, but the trace cannot tell where it ends"
+    return f"the trace cannot tell whether the packet arrives after bridge {stage.bridge}"

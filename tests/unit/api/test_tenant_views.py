@@ -230,6 +230,18 @@ def test_a_trace_does_not_name_a_receiver_behind_a_fault(host: MemoryService, ve
     assert FOREIGN not in view.model_dump_json()
 
 
+def test_a_trace_between_hosts_does_not_name_their_lan(host: MemoryService) -> None:
+    crossing = Stage(kind="vlan", bridge="br-a", to_host="hv2", text=FOREIGN)
+    (stage,) = trace(host, OWN, stages=[crossing]).forth.stages
+    assert stage.text == "the packet leaves bridge br-a and crosses the physical LAN to host hv2"
+
+
+def test_an_undecided_trace_names_the_own_endpoint_that_it_reaches(host: MemoryService) -> None:
+    stages = [Stage(kind="switch", text=FOREIGN)]
+    view = trace(host, FOREIGN, verdict="unknown", reached=["red2:eth0", "wan-blue"], stages=stages)
+    assert view.sentence.startswith("the packet reaches red2:eth0, but the trace cannot tell")
+
+
 def test_an_error_does_not_name_the_target_of_a_shared_forward(
     host: MemoryService, red: TenantScope, monkeypatch: pytest.MonkeyPatch
 ) -> None:
