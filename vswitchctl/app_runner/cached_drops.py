@@ -13,7 +13,7 @@ from typing import Any
 from os_ken.base.app_manager import lookup_service_brick
 from os_ken.controller import ofp_event
 from os_ken.controller.handler import CONFIG_DISPATCHER, set_ev_handler
-from os_ken.ofproto import ofproto_v1_3
+from os_ken.ofproto import ofproto_v1_0, ofproto_v1_2
 
 
 def clear_on_connection() -> None:
@@ -24,7 +24,7 @@ def clear_on_connection() -> None:
 def _clear(event: Any) -> None:
     bridge = event.msg.datapath
     ofp = bridge.ofproto
-    if ofp.OFP_VERSION < ofproto_v1_3.OFP_VERSION:
+    if ofp.OFP_VERSION in (ofproto_v1_0.OFP_VERSION, ofproto_v1_2.OFP_VERSION):
         # This deletes nothing, because only a packet-out may have the output port TABLE.
         request = bridge.ofproto_parser.OFPFlowMod(
             bridge, command=ofp.OFPFC_DELETE_STRICT, out_port=ofp.OFPP_TABLE
