@@ -62,6 +62,10 @@ def test_waiting_bridges_connect_without_an_option_and_keep_their_flows(stack: S
     assert "warning: any local user could take this TCP port" in output
     assert "app.sock" in output
     assert [count_restarts(stack, bridge) for bridge in ("s1", "s2")] == [2, 2]
+    query = ("get", "controller", "s1", "status")
+    until(lambda: "sec_since_connect" in stack.vsctl(*query), "the database shows the past connection", 30)
+    with controller(tmp_path, {"hub.py": HUB}, env=stack.env):
+        until(lambda: count_restarts(stack, "s1") == 3, "a second start also ends the pause", 60)
     assert "table=7" in stack.ofctl("dump-flows", "s1")
 
 

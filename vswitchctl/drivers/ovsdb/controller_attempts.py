@@ -1,8 +1,8 @@
 """Make bridges try at once to reach a controller that has just begun to listen.
 
-Until a bridge has connected for the first time, Open vSwitch 3.1.0 ignores `max_backoff`, and pauses for up
-to 8 seconds (ofservice_create in ofproto/connmgr.c; 3.1.3 is correct). Removing the controller for a moment
-would delete the flows. However, a bridge also starts over if its column `protocols` changes
+Open vSwitch 3.1.0 ignores `max_backoff` until it is reconfigured during a connection, and pauses for up to 8
+seconds (ofservice_create in ofproto/connmgr.c; 3.1.3 is correct). Removing the controller for a moment would
+delete the flows. However, a bridge also starts over if its column `protocols` changes
 (ofservice_reconfigure), and an empty column means the same as one with all versions. The daemon's own session
 then reconnects too.
 """
@@ -24,13 +24,11 @@ _TIMEOUT: Final = scaled(2.0)
 
 
 def restart_attempts(remote: str, bridges: Collection[str]) -> None:
-    """End the pause of those of the bridges that have never connected. Raises Unreachable."""
-    columns = {"Bridge": ("name", "controller", "protocols"), "Controller": ("_uuid", "status")}
-    rows = select(remote, _DATABASE, columns, _TIMEOUT)
-    never_connected = {row["_uuid"] for row in rows["Controller"] if "sec_since_connect" not in row["status"]}
+    """End the pause of bridges that wait for their controller. Raises Unreachable."""
+    rows = select(remote, _DATABASE, {"Bridge": ("name", "protocols")}, _TIMEOUT)
     updates = []
     for row in rows["Bridge"]:
-        if row["name"] not in bridges or never_connected.isdisjoint(as_list(row["controller"])):
+        if row["name"] not in bridges:
             continue
         versions = sorted(as_list(row["protocols"]))
         # Any other list was set by hand. A topology's key `protocols` uses a relay instead of this column.
