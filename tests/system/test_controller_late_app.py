@@ -67,6 +67,8 @@ def test_waiting_bridges_connect_without_an_option_and_keep_their_flows(stack: S
     with controller(tmp_path, {"hub.py": HUB}, env=stack.env):
         until(lambda: count_restarts(stack, "s1") == 3, "a second start also ends the pause", 60)
     assert "table=7" in stack.ofctl("dump-flows", "s1")
+    losses = [line for line in stack.log().lower().splitlines() if "bridge s1 was lost" in line]
+    assert losses and not any("warn" in line for line in losses)
 
 
 def test_an_app_without_flows_sees_the_traffic_that_began_before_it(stack: Stack, tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ import logging
 
 from vswitchctl.diagnostics.telemetry.derive_events import OpenDrift, derive_events
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.state.resources import ObservedOvs, OvsPortSpec, PortKey
+from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, PortKey
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
@@ -35,14 +35,17 @@ class Recorder(Watcher):
 
     def session(self, bridge: str, connected: bool) -> None:
         """Record that the OpenFlow session with a bridge was established or lost."""
-        topology, entity = self._bridge_owner(bridge)
+        spec = self._find_bridge(bridge)
+        topology, entity = ("", "") if spec is None else (spec.owner.topology, spec.owner.entity)
         kind = EventKind.SESSION_CONNECTED if connected else EventKind.SESSION_LOST
         if connected:
             message = f"the OpenFlow session with bridge {bridge} was established"
         else:
             message = f"the OpenFlow session with bridge {bridge} was lost"
         extra = {"topology": topology, "entity": entity, "bridge": bridge}
-        LOG.log(logging.INFO if connected else logging.WARNING, "%s", message, extra=extra)
+        # The start of an app restarts this session, which a controller's bridge does not need to forward.
+        is_routine = connected or (spec is not None and bool(spec.controller))
+        LOG.log(logging.INFO if is_routine else logging.WARNING, "%s", message, extra=extra)
         self.journal.record(NewEvent(kind, message, topology, entity, {"with": "switch", "bridge": bridge}))
 
     def port(self, bridge: str, port: str, up: bool) -> None:
@@ -66,11 +69,10 @@ class Recorder(Watcher):
             NewEvent(kind, message, spec.owner.topology, spec.owner.entity, {"bridge": bridge, "port": port})
         )
 
-    def _bridge_owner(self, name: str) -> tuple[str, str]:
+    def _find_bridge(self, name: str) -> OvsBridgeSpec | None:
         ovs = self._last.ovs
         spec = None if ovs is None else ovs.owned.bridges.get(name)
-        spec = spec or self._last.desired.ovs.bridges.get(name)
-        return ("", "") if spec is None else (spec.owner.topology, spec.owner.entity)
+        return spec or self._last.desired.ovs.bridges.get(name)
 
 
 def _port_of(ovs: ObservedOvs, device: PortKey) -> OvsPortSpec | None:
