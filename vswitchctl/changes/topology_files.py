@@ -22,6 +22,7 @@ from vswitchctl.model.views.entities import DocumentFindingView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, TopologyFileView
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.pki.directory import TEXT_KEY_FILE
 from vswitchctl.pki.text_keys import TextKeys
 from vswitchctl.topology.change_set import flat_sources
 from vswitchctl.topology.editing.current_text import current_text
@@ -135,7 +136,8 @@ class TopologyFiles:
             raise _NoOriginal(f"This host cannot read the key for the applied file: {error}.") from error
         if packed is None:
             raise _NoOriginal(
-                "This host does not have the key for the applied file. Use the host that applied the file."
+                "This host does not have the key for the applied file. Use the host that applied the file. "
+                f"If that is this host, {TEXT_KEY_FILE} in its state directory is damaged or was deleted."
             )
         name, _, text = zlib.decompress(packed).decode().partition("\n")
         return json.loads(name), text
