@@ -476,7 +476,7 @@ def test_an_app_that_runs_tc_learns_that_the_daemon_restores_the_qdiscs() -> Non
     assert "runs tc" not in converted(recorded())[1]
 
 
-@pytest.mark.parametrize(("delay", "queue"), [("0ms", 20), ("10ms", 11), ("50ms", 10)])
+@pytest.mark.parametrize(("delay", "queue"), [("0ms", 20), ("10ms", 11), ("50ms", 20)])
 def test_a_queue_has_no_room_for_the_packets_that_mininet_delays(delay: str, queue: int) -> None:
     recording = recorded()
     for port in recording.links[0]:

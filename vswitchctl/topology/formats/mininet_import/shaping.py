@@ -65,7 +65,7 @@ def _queue(recording: Recording, link: str, limit: int, delayed: int) -> int:
             "the link's loss and throughput under load differ from Mininet's",
             link,
         )
-        return max(shortest, limit // 2)
+        return limit
     if delayed:
         recording.remark("'queue' is max_queue_size without the full frames that the delay holds", link)
     return limit - delayed
