@@ -71,6 +71,7 @@ ALLOWED_PATCHES = {
     },
     "vswitchctl/app_runner/shutdown.py": {
         "os_ken.controller.controller.LOG.disabled",
+        "sys.unraisablehook",
         "threading.excepthook",
     },
     "vswitchctl/app_runner/spanning_tree.py": {
@@ -86,6 +87,7 @@ ALLOWED_PATCHES = {
         "builtins.input",
         "sys.argv",
         "sys.path",
+        "time",
         "time.monotonic",
         "time.perf_counter",
         "time.sleep",
@@ -106,7 +108,6 @@ ADDED_NAMES = {
 OVERRIDDEN_METHODS = {
     "api.server:_Uvicorn": "capture_signals main_loop shutdown startup",
     "app_runner.green.threads:GreenThread": "kill link",
-    "app_runner.green.threads:Event": "wait",
     "cli.parsing.command_classes:Command": (
         "collect_usage_pieces format_epilog format_options invoke parse_args"
     ),
