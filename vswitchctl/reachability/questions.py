@@ -12,7 +12,13 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.topology import Topology
-from vswitchctl.reachability.addresses import EVERY_ADDRESS, ROUTABLE, parse_address, single_addresses
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    ROUTABLE,
+    VERSIONS,
+    parse_address,
+    single_addresses,
+)
 from vswitchctl.reachability.attachments import attachment_of
 from vswitchctl.reachability.boxes import Box, subtract
 from vswitchctl.reachability.connections import Checkpoint, Course, find_drops, usable_courses
@@ -128,9 +134,11 @@ def ask(topology: Topology, question: Question, work: Work) -> Answer:
 def _judge_without_way(site: Site, question: Question) -> Answer:
     sources = _list_networks(site, question.sender)
     forwarder = find_forwarder(site.topology, sources, _list_networks(site, question.receiver))
-    if forwarder:
-        return Answer("undecided", Cause(f"{forwarder} may forward it", Section.NODES.id(forwarder)))
-    return _NO_WAY
+    return _may_be_forwarded(forwarder) if forwarder else _NO_WAY
+
+
+def _may_be_forwarded(forwarder: str) -> Answer:
+    return Answer("undecided", Cause(f"{forwarder} may forward it", Section.NODES.id(forwarder)))
 
 
 def _list_networks(site: Site, end: End) -> Iterable[str]:
@@ -205,6 +213,7 @@ def _judge_pair(site: Site, question: Question, sender: _Side, receiver: _Side) 
     a = Party(site, [sender.station])
     b = Party(site, [receiver.station])
     find_ways = site.ways.inside if a.port.is_uplink or b.port.is_uplink else site.ways.between
+    without_course = receiver.addresses & _same_versions(sender.addresses)
     for way in _select_ways(find_ways(a.terminal, b.terminal), question):
         wanted = Box(sender.addresses, receiver.addresses, way.after_nat(way.services))
         is_exposed = not way.narrowed(wanted.sources, wanted.targets).is_empty
@@ -213,7 +222,17 @@ def _judge_pair(site: Site, question: Question, sender: _Side, receiver: _Side) 
             yield Answer("undecided", unknown)
             continue
         for course in usable_courses(a, b, way, wanted):
+            without_course -= course.way.destinations
             yield _judge_course(course, is_internet=not (question.sender.address | question.receiver.address))
+    # A rule that blocks one course says nothing about the addresses to which a forwarder may lead.
+    if without_course and question.receiver.kind == "interfaces" and not a.port.is_uplink:
+        forwarder = find_forwarder(site.topology, [a.port.network], [b.port.network])
+        if forwarder:
+            yield _may_be_forwarded(forwarder)
+
+
+def _same_versions(addresses: Ranges) -> Ranges:
+    return ROUTABLE & Ranges.union(version for version in VERSIONS.values() if version & addresses & ROUTABLE)
 
 
 def _select_ways(ways: Iterable[Way], question: Question) -> Iterator[Way]:
