@@ -100,6 +100,9 @@ def test_a_vm_reaches_the_outside_after_init(
     assert ip_interface(address).network == ip_network("10.2.0.0/24")
     assert "160000" in guest.run(f"wget -q -O - http://{SERVER}/page | wc -c")[1]
     assert host.succeeds("ping", "-c1", "-W30", SERVER), "the host keeps its own connection"
+    assert guest.succeeds("httpd -p 22 -h /")
+    assert "busybox" in host.run("curl", "-sSm30", "--noproxy", "*", f"{ip_interface(address).ip}:22/init")
+    assert not guest.succeeds("ping -c1 -W1 10.2.0.250"), "the host's port accepts only replies"
     stack.cli("status")
 
     host.virsh("destroy", "vm1")

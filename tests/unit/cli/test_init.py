@@ -165,6 +165,13 @@ def test_the_inside_subnet_avoids_the_hosts_subnets(routes: tuple[str, ...], sub
     assert written(host).networks["vms"].subnets == (subnet,)
 
 
+@pytest.mark.parametrize(("name", "address"), [("local", "10.1.0.250/24"), ("my-host", "10.2.0.250/24")])
+def test_only_the_host_port_of_another_topology_changes_the_subnet(name: str, address: str) -> None:
+    host = host_with(ETH0, nic("host-local", "10.1.0.250/24", kind="veth", owned=True))
+    (port,) = written(host, name=name).nodes["host"].interfaces.values()
+    assert port.ip == (address,)
+
+
 def test_a_site_has_the_hosts_of_the_cluster_or_marked_examples() -> None:
     host = HOSTS["static address"]
     assert list(written(host, template=Template.TRUNK).hosts) == ["hv1", "example-2", "example-3"]

@@ -52,6 +52,7 @@ class Proposal:
     outside: Outside | None
     hosts: SiteHosts
     bridge: str
+    host_device: str
     no_uplink_check: str = ""
     through_host: bool = False
 
@@ -111,15 +112,22 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
         if uplink is not None and uplink is not PLACEHOLDER_UPLINK and request.interface is None:
             check = f"{uplink.check} Check that the device is named {uplink.device} on every host."
             uplink = replace(uplink, check=check.strip())
-    subnets = inside_subnets(1 if request.template is Template.NAT else 2, host, taken)
-    bridge = _bridge_name(request.name, host)
+    host_device = _device_name("host", request.name, host)
+    # If the topology is already applied, its own host port must not move the VMs to another subnet.
+    rest_of_host = replace(
+        host,
+        interfaces=tuple(interface for interface in host.interfaces if interface.name != host_device),
+        routes=tuple(route for route in host.routes if route.device != host_device),
+    )
+    subnets = inside_subnets(1 if request.template is Template.NAT else 2, rest_of_host, taken)
     return Proposal(
         request=request,
         subnets=tuple(subnets),
         uplink=uplink,
         outside=outside,
         hosts=hosts,
-        bridge=bridge,
+        bridge=_device_name("br", request.name, host),
+        host_device=host_device,
         no_uplink_check=way_out.no_uplink_check,
         through_host=way_out.through_host,
     )
@@ -165,12 +173,14 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
     return "this host has no IPv4 default route, and no free NIC has a carrier"
 
 
-def _bridge_name(topology: str, host: HostNetwork) -> str:
-    """Return a bridge name that fits Linux's length limit and does not clash with a NIC or Linux bridge."""
-    # Do not count Open vSwitch bridges as name clashes, because they may belong to this topology.
-    used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
-    name = f"br-{topology}"
-    if len(name) <= IFNAME_MAX and name not in used:
+def _device_name(prefix: str, topology: str, host: HostNetwork) -> str:
+    """Return a device name that fits Linux's length limit and does not clash with a NIC or Linux bridge."""
+    # Do not count our own devices and Open vSwitch bridges, because they may belong to this topology.
+    foreign = (interface for interface in host.interfaces if not interface.owned)
+    used = {interface.name for interface in foreign if interface.kind not in ("openvswitch", "tun")}
+    name = f"{prefix}-{topology}"
+    is_reserved = prefix == "host" and name.endswith("-host")  # Such names belong to shared NICs.
+    if len(name) <= IFNAME_MAX and name not in used and not is_reserved:
         return name
     names = (device_name(topology, name, str(number)) for number in count())
     return next(name for name in names if name not in used)

@@ -194,6 +194,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
 def _forward_example(network: str, address: str) -> Iterator[str]:
     yield f"    # Uncomment the next line to forward port 2222 of {address} to the SSH port of the VM vm1."
     yield f'    # forwards: [{{port: 2222, to: "{network}/vm1:22"}}]'
+    yield "    # The VM's ACL must also allow the port to which you forward."
 
 
 def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterator[str]:
@@ -218,6 +219,15 @@ def _single_host_nodes(proposal: Proposal) -> Iterator[str]:
         yield f"  {proposal.bridge}: {{kind: bridge, datapath: netdev}}"
     else:
         yield f"  {proposal.bridge}: {{kind: bridge}}"
+    yield from _comment(
+        "This node lets the host connect to every port of the VMs. So can its containers, and any other "
+        "machine for which it does NAT. The VMs cannot open connections to this port.",
+        indent=2,
+    )
+    yield "  host:"
+    yield "    kind: host-port"
+    yield f"    bridge: {proposal.bridge}"
+    yield f"    interfaces: {{{proposal.host_device}: {{network: vms, ip: {proposal.subnets[0][250]}/24}}}}"
     yield from _uplink(proposal, "wan", "uplink", "network: outside", f"bridge: {proposal.bridge}")
 
 
