@@ -78,6 +78,11 @@ def test_the_text_follows_applies_other_writes_and_rollbacks(stack: Stack, tmp_p
     result = stack.call("export", "trial")
     assert "br-a:" in result.stdout and "does not have the key" in result.stderr
 
+    (stack.state_dir / "text.key").write_text("damaged")
+    file.write_text(text)
+    assert "text.key is damaged" in stack.call("apply", str(file), "--yes").stderr
+    (stack.state_dir / "text.key").unlink()
+
 
 def test_export_has_the_changes_that_the_plan_of_the_old_file_would_undo(
     stack: Stack, tmp_path: Path

@@ -105,6 +105,15 @@ class TopologyFiles:
         )
         return plan.with_warnings(warning)
 
+    def with_key_warning(self, plan: PlanView) -> PlanView:
+        """Say in the plan of a YAML file if its text could not be stored."""
+        try:
+            self._keys.check()
+        except OSError as error:
+            message = f"the comments and the layout of the file will not be stored: {error}"
+            return plan.with_warnings(WarningView(code="text-not-stored", message=message))
+        return plan
+
     def _original(self, topology: Topology, sources: Mapping[str, str], generation: int) -> TopologyFileView:
         file, applied_text = self._decrypt(self._store.text(topology.name, generation))
         try:

@@ -50,6 +50,11 @@ class TextKeys:
                 continue
         return None
 
+    def check(self) -> None:
+        """Raise OSError if `encrypt` would find its key unusable. No key is created."""
+        if not _cluster_key(self._members) and self._own_file.exists():
+            self._own_key()
+
     def _own_key(self) -> bytes:
         with _CREATION_LOCK:
             if not self._own_file.exists():

@@ -110,7 +110,10 @@ def plan(
     # Say which later changes the document would undo. Skip this for an exact document, which restores an
     # earlier generation on purpose, and for another daemon, which needs only this host's changes.
     if not (document.exact or caller_of(request).host):
-        view = host.files.with_undone(view, document.topology, is_yaml=hasattr(request.state, "file"))
+        is_yaml = hasattr(request.state, "file")
+        view = host.files.with_undone(view, document.topology, is_yaml=is_yaml)
+        if is_yaml:
+            view = host.files.with_key_warning(view)
     if not caller_of(request).host:
         view = plan_with_acceptances(view, host.store.acceptances())
     return with_findings(view, request, document.topology)
