@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from itertools import zip_longest
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
 from vswitchctl.errors import UserError
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 PIPE_WIDTH = 100_000
 """The console width if the output is not a terminal. The value is so large that table rows never wrap."""
+
+COLUMN_GAP: Final = 2
 
 STATUS_STYLES = {
     "in-sync": "green",
@@ -238,16 +241,42 @@ def print_views(
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]) -> None:
     """Print a table that fits the terminal. Long cells are wrapped and never truncated."""
+    terminal = console()
+    rows = list(rows)
+    lines = _padded_lines(terminal, [columns, *rows]) or _rendered_lines(terminal, columns, rows)
+    # The padding of the last column is unwanted in piped or copied text.
+    sys.stdout.writelines(f"{line.rstrip()}\n" for line in lines)
+    sys.stdout.flush()
+
+
+def _padded_lines(terminal: Console, rows: Sequence[Sequence[RenderableType]]) -> list[str] | None:
+    """Return the lines of a table, unless it needs colours or wrapping. Rich takes 0.2 ms for each cell."""
+    from rich.cells import cell_len
+    from rich.text import Text
+
+    if terminal.color_system:
+        return None
+    columns = []
+    for cells in zip_longest(*rows, fillvalue=""):
+        if not all(isinstance(cell, str | Text) for cell in cells):
+            return None
+        texts = [escape_line(str(cell)) for cell in cells]
+        width = max(map(cell_len, texts)) + COLUMN_GAP
+        columns.append([text + " " * (width - cell_len(text)) for text in texts])
+    lines = ["".join(row) for row in zip(*columns, strict=True)]
+    return lines if cell_len(lines[0]) <= terminal.width else None
+
+
+def _rendered_lines(
+    terminal: Console, columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]
+) -> list[str]:
     from rich.table import Table
 
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
+    table = Table(box=None, pad_edge=False, padding=(0, COLUMN_GAP, 0, 0), header_style="bold")
     for column in columns:
         table.add_column(column, overflow="fold")
     for row in rows:
         table.add_row(*row)
-    terminal = console()
     with terminal.capture() as capture:
         terminal.print(table)
-    # Rich pads the last column with spaces. Strip the padding, which is unwanted in piped or copied text.
-    sys.stdout.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())
-    sys.stdout.flush()
+    return capture.get().splitlines()
