@@ -14,7 +14,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of
 from tests.support.fabrics import fabric, leaf_spine_links
 from tests.support.traffic.pings import until_pinged
-from tests.support.web_ui_map import item
+from tests.support.web_ui_map import item, show_path
 
 BUSY = re.compile(r"\d [kM]bit/s")
 
@@ -35,7 +35,7 @@ def test_traffic_shows_on_its_links_and_in_the_flows_of_its_port(
     command = ["ip", "netns", "exec", "h-leaf1", "ping", *options, "10.0.0.2"]
     with page_of(browser, stack) as page, subprocess.Popen(command, stdout=subprocess.DEVNULL) as ping:
         try:
-            show(page, "map/physical")
+            show(page, "map")
             expect(page.locator('[data-label$="/leaf1--spine1"] text')).to_have_text([BUSY, "1mbit"])
             expect(page.locator("[data-load]")).to_have_count(4)
 
@@ -53,5 +53,23 @@ def test_traffic_shows_on_its_links_and_in_the_flows_of_its_port(
             page.get_by_label("Order").select_option("Busiest now")
             expect(rows(page, "Flows").first).to_contain_text(BUSY)
             expect(rows(page, "Flows").first).to_contain_text("leaf2")
+
+            show(page, "flows?sort=packets")
+            switch = page.get_by_label("Show flows that only lead to the next table")
+            passing_on = rows(page, "Flows").filter(has_text="anything → then")
+            expect(switch).not_to_be_checked()
+            expect(passing_on).to_have_count(0)
+            switch.check()
+            expect(passing_on.first).to_be_visible()
         finally:
             ping.terminate()
+
+
+def test_a_path_shows_its_equals(stack: Stack, browser: Browser, tmp_path: Path) -> None:
+    file = tmp_path / "fabric.yaml"
+    file.write_text(yaml.safe_dump(fabric(leaf_spine_links(3, 3), ["leaf1", "leaf2"])))
+    stack.apply(file)
+    with page_of(browser, stack) as page:
+        show_path(page, "h-leaf1", "h-leaf2")
+        expect(page.locator(".map-link.equal")).to_have_count(4)
+        expect(page.locator(".map-link.path:not(.equal)")).to_have_count(2)

@@ -10,6 +10,7 @@ forged requests.
 from __future__ import annotations
 
 import asyncio
+import re
 import secrets
 from collections.abc import AsyncIterator
 
@@ -97,8 +98,9 @@ class _Relay:
         except Unreachable as error:
             return _problem_response(503, error.message, error.remedy)
         except httpx.TransportError as error:
+            reason = re.sub(r"\[Errno -?\d+\] ", "", str(error))
             return _problem_response(
-                503, f"the daemon does not reply: {error}", "start the daemon: sudo vswitchctl up"
+                503, f"the daemon does not reply: {reason}", "start the daemon: sudo vswitchctl up"
             )
         if response is None:
             return Response()

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { api, body, type Schemas } from "../api/client";
 import { Dialog, Loading, Notice } from "../components";
 import { count } from "../format";
+import { interfaceLabel } from "../objects/nodes";
 import { useQuery } from "../state/resource";
 import { isOperator } from "../state/session";
 import { Failure, Warnings } from "./feedback";
@@ -73,7 +74,7 @@ async function proposeRules(nic: Nic, base: AppliedFile, accepted: Suggestion[],
 export function StartAuditDialog({ nic, onClose }: Props) {
   return (
     <ReviewDialog
-      title={`Switch audit mode on for ${nic.name}`}
+      title={`Switch audit mode on for ${interfaceLabel(nic.topology, nic.name)}`}
       propose={() => proposeAudit(nic)}
       onClose={onClose}
     />
@@ -95,7 +96,7 @@ export function SuggestionsDialog({ nic, onClose }: Props) {
   const { data, error } = useQuery(() => loadSuggestions(nic, wide), [wide]);
   const { base, audit } = data?.wide === wide ? data : { base: undefined, audit: undefined };
   const accepted = audit?.suggestions.filter(({ text, overrides }) => choices[text] ?? !overrides) ?? [];
-  const title = `Suggested rules for ${nic.name}`;
+  const title = `Suggested rules for ${interfaceLabel(nic.topology, nic.name)}`;
   if (base && isReviewing) {
     return (
       <ReviewDialog

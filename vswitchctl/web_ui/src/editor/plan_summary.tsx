@@ -3,7 +3,8 @@
 import type { ComponentChildren } from "preact";
 import type { Schemas } from "../api/client";
 import { Badge, Notice } from "../components";
-import { count, formatTime } from "../format";
+import { asSentence, count, formatTime } from "../format";
+import { interfaceLabel } from "../objects/nodes";
 import { baseName } from "./files";
 
 const MAX_ENTRIES = 200;
@@ -27,7 +28,12 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
         entries={interruptions}
         render={interruptionEntry}
       />
-      <Entries name="traffic" title="Effect on traffic" entries={traffic} render={trafficEntry} />
+      <Entries
+        name="traffic"
+        title="Effect on traffic"
+        entries={traffic}
+        render={(change) => trafficEntry(change, plan.topology)}
+      />
       {!declared?.traffic && (
         <Notice tone="warn">
           The effect on traffic was not computed completely, because the comparison takes too much work. Any
@@ -65,7 +71,7 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
         name="addresses"
         title="Changed IP addresses"
         entries={declared?.addresses}
-        render={addressEntry}
+        render={(change) => addressEntry(change, plan.topology)}
       />
       <Entries
         name="unmatched"
@@ -78,7 +84,7 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
         name="rules"
         title="Rules that allow or block this traffic"
         entries={impact?.lines}
-        render={ruleEntry}
+        render={(line) => ruleEntry(line, plan.topology)}
         omitted={impact?.more}
       />
       <Entries
@@ -130,7 +136,7 @@ const citeLine = (source?: string | null) => cite(source && baseName(source));
 
 const limited = (addresses: string) => addresses && <span class="soft"> ({addresses})</span>;
 
-function trafficEntry(change: Traffic) {
+function trafficEntry(change: Traffic, topology: string) {
   const { gained, pairs } = change;
   const details = [
     change.nat_address && `NAT address ${change.nat_address}`,
@@ -146,12 +152,12 @@ function trafficEntry(change: Traffic) {
       </span>
       <span class="visually-hidden"> from </span>
       <span class="impact-end impact-source">
-        {change.source}
+        {interfaceLabel(topology, change.source)}
         {limited(change.source_addresses)}
       </span>
       <span class="visually-hidden"> to </span>
       <span class="impact-end">
-        {change.to}
+        {interfaceLabel(topology, change.to)}
         {limited(change.to_addresses)}
       </span>
       {(pairs > 1 || change.later_vms) && (
@@ -191,7 +197,7 @@ function declaredEntry({ action, kind, name, source, context, fields }: Schemas[
 function interruptionEntry({ kind, message }: Schemas["InterruptionView"]) {
   return (
     <>
-      <Badge tone={kind === "unknown" ? "warn" : "bad"}>{kind}</Badge> This change {message}.
+      <Badge tone={kind === "unknown" ? "warn" : "bad"}>{kind}</Badge> {asSentence(`This change ${message}`)}
     </>
   );
 }
@@ -211,10 +217,11 @@ function hitsEntry(rule: Schemas["RuleHits"]) {
   );
 }
 
-function addressEntry(change: Schemas["AddressChange"]) {
+function addressEntry(change: Schemas["AddressChange"], topology: string) {
   return (
     <>
-      {change.name}: {change.old.join(", ") || "(none)"} → {change.new.join(", ") || "(none)"}
+      {interfaceLabel(topology, change.name)}: {change.old.join(", ") || "(none)"} →{" "}
+      {change.new.join(", ") || "(none)"}
       <div class="soft">{change.consequence}</div>
     </>
   );
@@ -230,10 +237,10 @@ function unmatchedEntry({ name, used_by: uses, suggestion }: Schemas["UnmatchedN
   );
 }
 
-function ruleEntry(line: Schemas["ImpactLine"]) {
+function ruleEntry(line: Schemas["ImpactLine"], topology: string) {
   return (
     <>
-      {trafficEntry(trafficOfLine(line))}
+      {trafficEntry(trafficOfLine(line), topology)}
       <div>
         Now: {line.before}
         {citeLine(line.before_line)}

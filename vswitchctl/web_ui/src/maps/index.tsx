@@ -1,4 +1,4 @@
-/** The view "Map": #map is the logical map, and #map/physical is the physical map. */
+/** The view "Map": #map/logical and #map/physical. Without a choice, it opens the one that shows more. */
 
 import { useMemo, useState } from "preact/hooks";
 import { Empty, Loading, Notice, Tabs, View } from "../components";
@@ -24,15 +24,24 @@ function findGroup(scene: Scene, id: string) {
   return scene.groups.find((group) => [group, ...itemsOf(group.cards)].some((item) => item.id === id));
 }
 
+/** Check for a site of several bridges whose logical map would have at most one box. */
+function isFabric(): boolean {
+  const nodes = [...site.value.nodes.values()];
+  return (
+    nodes.filter(({ kind }) => kind === "bridge").length > 1 && (networks.data.value?.length ?? Infinity) <= 1
+  );
+}
+
 export function MapView() {
   const { parts, query } = route.value;
   const selected = query.get("select") ?? "";
   const tenant = query.get("tenant") ?? "";
   const selectedNode = site.value.nodes.get(selected.replace(/^node\//, ""));
   const selectedDevice = selectedNode && !isEndpoint(selectedNode) ? selectedNode : undefined;
-  const isPhysical = parts[0] === "physical" || selected.startsWith("host/") || Boolean(selectedDevice);
+  const wantsPhysical = parts[0] ? parts[0] === "physical" : !selected && isFabric();
+  const isPhysical = wantsPhysical || selected.startsWith("host/") || Boolean(selectedDevice);
   const show = (changes: Record<string, string>) =>
-    navigate(href(isPhysical ? ["map", "physical"] : ["map"], { tenant, ...changes }), { replace: true });
+    navigate(href(["map", isPhysical ? "physical" : "logical"], { tenant, ...changes }), { replace: true });
 
   const [folding, setFolding] = useState<{ all?: boolean; groups?: Record<string, boolean> }>({});
   const nodeCount = [...site.value.nodes.values()].filter(
@@ -76,7 +85,11 @@ export function MapView() {
 
   const endpoint = selectedNode && !selectedDevice ? selected : "";
   const tabs = [
-    { title: "Logical", href: href(["map"], { tenant, select: endpoint }), isCurrent: !isPhysical },
+    {
+      title: "Logical",
+      href: href(["map", "logical"], { tenant, select: endpoint }),
+      isCurrent: !isPhysical,
+    },
     {
       title: "Physical",
       href: href(["map", "physical"], { tenant, select: endpoint }),

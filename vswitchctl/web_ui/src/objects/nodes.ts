@@ -42,6 +42,12 @@ export function idOf({ topology, name }: { topology: string; name: string }): st
   return `${topology}/${name}`;
 }
 
+/** Return the name under which an interface is shown. A VM's only NIC needs no MAC address. */
+export function interfaceLabel(topology: string, name: string): string {
+  const node = nodesById.value.get(`${topology}/${name.split(":")[0]}`);
+  return node?.kind === "vm" && node.interfaces.join() === name ? node.name : name;
+}
+
 /** Return the object that an entity such as "interfaces/web1:eth0" belongs to. */
 export function objectOf({ topology, entity }: { topology: string; entity: string }): ObjectRef | undefined {
   const [, section, name] = /^(\w+)\/(.+)/.exec(entity) ?? [];

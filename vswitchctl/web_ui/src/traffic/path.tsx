@@ -93,6 +93,9 @@ export function Path() {
           <AllowButton topology={trace.topology} generation={generation} packet={blocked} class="primary" />
         )}
       </div>
+      {!!trace?.forth.paths?.length && (
+        <p class="path-hint soft">The other paths of equal cost are dashed.</p>
+      )}
       {trace?.history && <LastPermission history={trace.history} />}
       <div class="path-result">
         {trace && (

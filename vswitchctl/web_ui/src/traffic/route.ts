@@ -11,7 +11,7 @@ const UNTRACED_KINDS = new Set(["uplink", "lan", "overlay", "linux-bridge"]);
 /** The cost of a link that no flow of the trace names. Any other link costs 1. */
 const UNCERTAIN_COST = 100;
 
-/** Return the CSS classes that mark the path as far as the packet gets, and the node where it is lost. */
+/** Return the CSS classes of the path as far as the packet gets, of its equals, and of where it is lost. */
 export function pathMarks(
   site: Site,
   { topology, source, to, delivered, forth, back }: Trace,
@@ -22,8 +22,8 @@ export function pathMarks(
     .filter((name, index, names) => name !== names[index - 1])
     .map((name) => `${topology}/${name}`);
   const entities = new Set(forth.hops.map((hop) => hop.entity));
-  const linksAlong = (path: string[]) =>
-    path.slice(1).flatMap((stop, index) => cheapestLinks(site, path[index], stop, entities));
+  const linksAlong = (path: string[], named = entities) =>
+    path.slice(1).flatMap((stop, index) => cheapestLinks(site, path[index], stop, named));
 
   const failed = delivered ? undefined : (back ?? forth);
   const faultyNode = failed?.fault ? site.nodes.get(nodeId(failed.fault)) : undefined;
@@ -35,6 +35,13 @@ export function pathMarks(
   }
 
   const marks = new Map<string, string>();
+  for (const path of forth.paths ?? []) {
+    const ids = path.bridges.map((name) => `${topology}/${name}`);
+    const chosen = new Set(path.links?.map((name) => `${topology}/links/${name}`));
+    for (const { id, a, b } of linksAlong(ids, chosen)) {
+      for (const part of [id, `node/${a.id}`, `node/${b.id}`]) marks.set(part, "path equal");
+    }
+  }
   for (const link of linksAlong(stops)) {
     marks.set(link.id, "path");
     // An endpoint has a chip for each of its links, and the link decides which chip is marked.

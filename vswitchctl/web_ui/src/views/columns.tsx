@@ -10,7 +10,7 @@ import {
   type Column,
 } from "../components";
 import { formatRate } from "../format";
-import type { Rates } from "../objects/nodes";
+import { interfaceLabel, type Rates } from "../objects/nodes";
 import type { ObjectKind } from "../state/router";
 
 export function nameColumn(kind: ObjectKind): Column<{ topology?: string; name: string }> {
@@ -70,7 +70,7 @@ export function trafficColumn<Row>(rates: (row: Row) => Rates | undefined): Colu
 export function InterfaceLink({ topology, name }: { topology: string; name: string }) {
   return (
     <ObjectLink kind="node" topology={topology} name={name.split(":")[0]}>
-      {name}
+      {interfaceLabel(topology, name)}
     </ObjectLink>
   );
 }

@@ -48,6 +48,12 @@ const COLUMNS: Column<Flow>[] = [
   },
 ];
 
+/** In these orders, the flows that pass every packet to the next table would fill the screen. */
+const TRAFFIC_ORDERS = ["rate", "packets", "bytes"];
+
+const onlyPassesOn = ({ match, actions, drift }: Flow) =>
+  !match && !drift && /^goto_table:\d+$/.test(actions);
+
 function formatSeconds(seconds: number): string {
   return seconds ? `${formatNumber(Math.ceil(seconds))} s` : "";
 }
@@ -104,7 +110,7 @@ function Pages({ page }: { page: FlowPage }) {
           Next page
         </a>
       )}
-      {isCut && <span class="soft">These are the first {PAGE_SIZE} flows in this order.</span>}
+      {isCut && <span class="soft">Only the first {PAGE_SIZE} flows in this order were read.</span>}
     </>
   );
 }
@@ -114,6 +120,20 @@ export function FlowsView() {
   const { data: page, error, isLoading } = useFlows(query);
   const [selected, setSelected] = useState<Flow>();
   const current = selected && page?.flows.find((flow) => flowKey(flow) === flowKey(selected));
+  const [showsAll, setShowsAll] = useState(false);
+  const canHide = TRAFFIC_ORDERS.includes(query.get("sort") ?? "") && page?.flows.some(onlyPassesOn);
+  const rows = canHide && !showsAll ? page?.flows.filter((flow) => !onlyPassesOn(flow)) : page?.flows;
+  const toolbar = page && (
+    <>
+      {canHide && (
+        <label class="row soft">
+          <input type="checkbox" checked={showsAll} onChange={() => setShowsAll(!showsAll)} />
+          Show flows that only lead to the next table
+        </label>
+      )}
+      <Pages page={page} />
+    </>
+  );
   return (
     <View title="Flows" fill>
       <FlowFilters />
@@ -127,14 +147,14 @@ export function FlowsView() {
       ) : (
         <Table
           label="Flows"
-          rows={page?.flows}
+          rows={rows}
           columns={COLUMNS}
           rowKey={flowKey}
           rowHeight={ROW_HEIGHT}
           onRowClick={setSelected}
           empty={query.size ? "No flow matches the filters." : "There are no flows."}
           isPartial={page?.flows.length === PAGE_SIZE || query.has("cursor")}
-          toolbar={page && <Pages page={page} />}
+          toolbar={toolbar}
           fill
         />
       )}

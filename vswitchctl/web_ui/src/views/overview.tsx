@@ -14,7 +14,7 @@ import {
 import type { Schemas } from "../api/client";
 import { Card, Empty, ObjectLink, View } from "../components";
 import { count, formatNumber, formatRate } from "../format";
-import { idOf, isEndpoint, nodes, ratesOf } from "../objects/nodes";
+import { idOf, interfaceLabel, isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { isStatusCurrent, outOfSync, problems, status, warningKinds } from "../state/health";
 import { acls, hosts, networks, routers, topologies } from "../state/inventory";
 import { isOperator, isTenant } from "../state/session";
@@ -128,7 +128,7 @@ function auditItems(): ProblemItem[] {
     const [topology, name] = id.split("/");
     return {
       severity: "warning",
-      reason: `The ACLs of ${name} are not enforced.`,
+      reason: `The ACLs of ${interfaceLabel(topology, name)} are not enforced.`,
       topology,
       entity: `interfaces/${name}`,
     };

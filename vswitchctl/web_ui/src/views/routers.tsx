@@ -5,7 +5,7 @@ import { ObjectLink, objectLinks, Table, type Column } from "../components";
 import { byName } from "../format";
 import { AddButton, buttonColumn, EntryButtons } from "../forms";
 import { healthOfEntity } from "../objects/health";
-import { idOf, ratesOfInterfaces } from "../objects/nodes";
+import { idOf, interfaceLabel, ratesOfInterfaces } from "../objects/nodes";
 import { interfaces, natRules, routers, routes } from "../state/inventory";
 import {
   linkColumn,
@@ -87,7 +87,7 @@ export const NAT_COLUMNS: Column<Schemas["NatView"]>[] = [
     render: (rule) =>
       rule.interface ? (
         <ObjectLink kind="node" topology={rule.topology} name={rule.interface.split(":")[0]}>
-          {rule.target || rule.interface}
+          {rule.target || interfaceLabel(rule.topology, rule.interface)}
         </ObjectLink>
       ) : (
         rule.target || objectLinks("network", rule.topology, rule.networks)
