@@ -69,6 +69,7 @@ _LOST_TRAFFIC: Final = frozenset(
         "audit-ends",
         "controller-loop",
         "exit-moves",
+        "forward-blocked",
         "host-addresses-move",
         "processes-stranded",
         "vm-disconnected",

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.features.acl.audit.audited import audited_interfaces
+from vswitchctl.features.acl.plan_forwards import warn_about_forwards
 from vswitchctl.features.acl.plan_hits import list_rule_hits
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.state.intent import Stored
@@ -55,4 +56,9 @@ def _warn_about_audit_mode(topology: Topology, stored: Stored | None) -> Iterato
         )
 
 
-HOOKS = PlanHooks(rule_hits=list_rule_hits, change_warnings=_warn_about_audit_mode)
+def _list_warnings(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
+    yield from _warn_about_audit_mode(topology, stored)
+    yield from warn_about_forwards(topology, stored)
+
+
+HOOKS = PlanHooks(rule_hits=list_rule_hits, change_warnings=_list_warnings)
