@@ -6,20 +6,28 @@
   vars:
     all_hosts: "{{ groups.hypervisors | map('extract', hostvars) | list }}"
     members: "{{ all_hosts | selectattr('cluster_role', 'eq', 'member') | map(attribute='inventory_hostname') | list }}"
+    # With --check, a new host does not get the package, and so cannot reply.
+    no_reply: "{{ ({'role': 'standalone'} if ansible_check_mode and package.changed | default(false) else {}) | to_json }}"
   tasks:
     - name: Install the package
       tags: install
       block:
         - copy: {src: vswitchctl.deb, dest: /root/vswitchctl.deb}
+          register: package
         - apt: {deb: /root/vswitchctl.deb, update_cache: true}
+          when: not (ansible_check_mode and package.changed)
     - name: Read the role of each host
       command: vswitchctl cluster status --json
       register: status
       changed_when: false
-      failed_when: "'role' not in status.stdout | default('{}', true) | from_json"
-    - set_fact: {cluster_role: "{{ (status.stdout | from_json).role }}"}
+      check_mode: false
+      failed_when: "'role' not in status.stdout | default(no_reply, true) | from_json"
+    - set_fact: {cluster_role: "{{ (status.stdout | default(no_reply, true) | from_json).role }}"}
     - name: Check that all hosts have replied
       assert: {that: "all_hosts | rejectattr('cluster_role', 'defined') | list == []"}
+    - debug: {msg: This host would become a part of the cluster.}
+      when: ansible_check_mode and cluster_role == 'standalone'
+      changed_when: true
     - name: Create the cluster
       when: members == [] and inventory_hostname == groups.hypervisors[0]
       block:
@@ -32,7 +40,7 @@
           environment: {VSWITCHCTL_HOST: "{{ inventory_hostname }}"}
         - set_fact: {cluster_role: member}
     - name: Join the new hosts
-      when: cluster_role == 'standalone'
+      when: cluster_role == 'standalone' and not ansible_check_mode
       block:
         - command: vswitchctl cluster invite {{ inventory_hostname }} {{ '--eligible' if eligible | default(true) | bool else '' }}
           delegate_to: "{{ members[0] }}"

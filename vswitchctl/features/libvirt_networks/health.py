@@ -11,10 +11,11 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.causes import range_cause
-from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
+from vswitchctl.features.libvirt_networks.health_overlaps import judge_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
 from vswitchctl.model.derived import ALL_SECTIONS, derived
@@ -152,6 +153,11 @@ def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> It
     yield from judge_stranded_vms(snapshot.host, snapshot.intent, sources.loop.domains.read())
 
 
+def check_overlaps(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
+    if loop.domains is not None:
+        yield from judge_overlaps(snapshot.host, snapshot.intent, loop.domains.read().networks)
+
+
 def _create(sources: HealthSources) -> FeatureHealth:
     return FeatureHealth(
         checks=(
@@ -159,6 +165,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(observe_names, ("vm-name",), order=130),
             Check(partial(observe_definitions, sources.loop), ("libvirt",)),
             Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
+            check_on_request(partial(check_overlaps, sources.loop)),
         ),
     )
 
