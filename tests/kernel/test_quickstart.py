@@ -16,5 +16,4 @@ def test_quickstart_shows_what_is_expected(stack: Stack) -> None:
         env=stack.env, capture_output=True, text=True, timeout=scaled(240), check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr + stack.log()
-    assert "tenant isolation holds: no packet of tenant red reaches tenant blue" in done.stdout
-    assert "the flows match the topology" in done.stdout
+    assert "All 5 checks passed." in done.stdout

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -44,14 +45,28 @@ def test_quickstart_shows_what_is_expected_and_leaves_nothing(environment: dict[
     for _ in range(2):
         done = quickstart(environment)
         assert done.returncode == 0, done.stdout + done.stderr
-        assert "tenant isolation holds: no packet of tenant red reaches tenant blue" in done.stdout
-        assert "the flows match the topology" in done.stdout
-        assert "What to try next" in done.stdout
+        assert "All 5 checks passed." in done.stdout
+    lines = done.stdout.replace(str(ROOT), "").splitlines()
+    assert len(lines) <= 30 and max(map(len, lines)) <= 100, done.stdout
     down = quickstart(environment, "--down")
     assert down.returncode == 0, down.stdout + down.stderr
     until(lambda: machine() == before, f"the machine is as it was: {before}, now {machine()}")
     run_dir = Path(environment["VSWITCHCTL_RUN_DIR"])
     assert not run_dir.exists() or not list(run_dir.iterdir())
+
+
+def test_the_checks_fail_without_the_rules_that_they_measure(stack: Stack, tmp_path: Path) -> None:
+    text = (ROOT / "scripts/lib/quickstart.yaml").read_text().replace(", acls: web, qos: slow", "")
+    file = tmp_path / "crossed.yaml"
+    file.write_text(
+        text.replace("red-client", "X").replace("blue-client", "red-client").replace("X", "blue-client")
+    )
+    stack.apply(file)
+    argv = [sys.executable, ROOT / "scripts/lib/quickstart_checks.py"]
+    done = subprocess.run(argv, env=stack.env, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    for title in ("Tenant isolation", "ACL", "Rate limit"):
+        assert f"FAILED  {title}" in done.stdout, done.stdout + done.stderr
 
 
 def test_verify_fails_where_the_file_contradicts_itself_and_where_a_wire_is_cut(

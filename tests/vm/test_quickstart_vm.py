@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import ctypes
+import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -57,9 +59,14 @@ def test_quickstart_shows_guests_plugged_apart_and_limited_and_leaves_nothing(
     for _ in range(2):
         done = quickstart(environment, "--vm")
         assert done.returncode == 0, done.stdout + done.stderr
-        assert done.stdout.count("\n  ok      ") == 10, done.stdout
+        assert done.stdout.count("\n  ok      ") == 6, done.stdout
         assert "FAILED" not in done.stdout
-    rows = [line.split() for line in done.stdout.splitlines() if line.startswith(("red-guest", "blue-guest"))]
+        ((limited, free),) = re.findall(r"sends (\S+) Mbit/s .* (\d+) \(no limit", done.stdout)
+        assert 7.2 <= float(limited) <= 8.8 and int(free) >= 12, done.stdout
+    listed = subprocess.check_output(
+        [sys.prefix + "/bin/vswitchctl", "vm", "list"], env=environment, text=True
+    )
+    rows = [line.split() for line in listed.splitlines() if line.startswith(("red-guest", "blue-guest"))]
     assert [(row[0], row[1], row[4], row[6]) for row in rows] == [
         ("blue-guest", "running", "br-new", "in-sync"),
         ("red-guest", "running", "br-new", "in-sync"),
