@@ -60,7 +60,17 @@ def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 def trace_inward(stack: Stack, sender: str, address: str, port: int, **asked: object) -> dict[str, Any]:
-    return traced(stack, "edge-exit", address, protocol="tcp", port=port, packet=f"ip_src={sender}", **asked)
+    return traced(stack, sender, address, protocol="tcp", port=port, **asked)
+
+
+def test_a_source_without_a_way_in_gets_its_remedy(applied: Stack) -> None:
+    for source, to, message in (
+        ("host", "web1", "kind: host-port"),
+        (HOST4, "10.1.0.11", "kind: host-port"),
+        ("10.1.0.99", "web1", "no endpoint has the IP address"),
+        (FAR4, "web9", "'web9' does not exist"),
+    ):
+        assert message in " ".join(applied.call("trace", source, to).stderr.split())
 
 
 @pytest.mark.parametrize(("address", "port"), [(HOST4, 8080), (ROUTED, 80)])
@@ -103,6 +113,7 @@ def test_a_plan_names_the_client_behind_the_hosts_address(applied: Stack, tmp_pa
         client.connect((HOST4, 8083))
         output = " ".join(applied.call("plan", str(file)).stdout.split())
     assert "cuts 1 open connection from closed to web1:83" in output, output
+    assert "port 8082 is forwarded to closed:80, whose ACLs block" in output
 
 
 def test_a_floating_ip_is_open_to_other_networks_if_the_host_forwards_anyway(applied: Stack) -> None:

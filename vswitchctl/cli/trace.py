@@ -36,8 +36,9 @@ def trace(
         typer.Argument(
             metavar="FROM",
             help=(
-                "The place where the packet enters the network. Give an endpoint (web1:eth0), its IP "
-                "address, a node, an uplink, a Linux bridge or a network device. To give a VM, you can "
+                "The place where the packet enters the network. Give an endpoint (web1:eth0), an inside or "
+                "outside IP address, 'host', "
+                "a node, an uplink, a Linux bridge or a network device. To give a VM, you can "
                 "write NETWORK/DOMAIN. If you give an Open vSwitch bridge, also set in_port in --packet."
             ),
             autocompletion=complete.ends,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from vswitchctl.errors import NotFound, UserError
+from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 
 if TYPE_CHECKING:
@@ -25,10 +25,7 @@ class AddressSource(NamedTuple):
 
 
 def find_source(client: Client, text: str, packet: str) -> AddressSource | None:
-    """Return the endpoint with the IP address `text`, or None if the text is not an IP address.
-
-    Raise UserError unless exactly one endpoint has the address.
-    """
+    """Return the endpoint with the IP address `text`, or None. Raise UserError if there are several."""
     from vswitchctl.model.views.objects import AddressView
 
     try:
@@ -43,6 +40,8 @@ def find_source(client: Client, text: str, packet: str) -> AddressSource | None:
         )
     rows = client.list("/addresses", AddressView)
     holder = _find_holder(rows, address)
+    if holder is None:
+        return None
     addresses = {
         row.address
         for row in rows
@@ -55,20 +54,14 @@ def find_source(client: Client, text: str, packet: str) -> AddressSource | None:
     return AddressSource(f"{holder.topology}/{holder.holder}", packet, address.version)
 
 
-def _find_holder(rows: Sequence[AddressView], address: IPv4Address | IPv6Address) -> AddressView:
+def _find_holder(rows: Sequence[AddressView], address: IPv4Address | IPv6Address) -> AddressView | None:
     matches = [
         row for row in rows if Section.INTERFACES.has(row.entity) and ip_address(row.address) == address
     ]
     holders = {f"{row.topology}/{row.holder}" for row in matches}
-    if not holders:
-        raise NotFound(
-            f"no endpoint has the IP address {address}",
-            "to list the addresses, run 'vswitchctl show addresses NETWORK'. For a packet from outside, "
-            f"run: vswitchctl trace UPLINK DESTINATION --packet ip_src={address}",
-        )
     if len(holders) > 1:
         raise UserError(
             f"several endpoints have the IP address {address}: {', '.join(sorted(holders))}",
             "give one of these endpoints as the source",
         )
-    return matches[0]
+    return matches[0] if matches else None

@@ -57,7 +57,7 @@ def test_a_path_that_cannot_be_traced_says_why(open_ui: Callable[..., Page]) -> 
     page = open_ui("path")
     for source, protocol, message in (
         ("10.30.1.11", "icmp", "Enter one of these names: three-hosts/blue-1, three-hosts/red-1"),
-        ("203.0.113.9", "icmp", "no uplink leads to the outside"),
+        ("203.0.113.9", "icmp", "no uplink leads to it"),
         ("red-1", "tcp", "Enter the destination port"),
         ("red-1", "arp", 'cannot trace the protocol "arp"'),
     ):

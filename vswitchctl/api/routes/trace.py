@@ -28,6 +28,7 @@ from vswitchctl.diagnostics.tracing.live_hosts import (
     merge_streams,
     remote_batches,
 )
+from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
 from vswitchctl.diagnostics.verification.hosts import run_switch_commands
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.views.tokens import Role
@@ -66,7 +67,8 @@ async def trace(request: TraceRequest, host: HostDep, tenant: TenantDep, waiting
     """
     if tenant is not None:  # The history names the users, the lines and the objects of all tenants.
         return await in_thread(waiting, lambda: tenant.trace(request))
-    return await in_thread(waiting, lambda: host.history_service.explain(request, host.traces.trace(request)))
+    find = partial(trace_any_source, request, host.traces.trace, host.store.read, host.name)
+    return await in_thread(waiting, lambda: host.history_service.explain(*find()))
 
 
 @router.post("/switch", operation_id="ask_switch")
@@ -113,8 +115,8 @@ async def live(
         Query(
             description=(
                 "Return only the packets that come from this source, for example the interface "
-                "'web1:eth0'. You can give any value that the field `source` of a trace request "
-                "accepts."
+                "'web1:eth0'. You can give any name of a topology's part that the field `source` "
+                "of a trace request accepts."
             )
         ),
     ] = None,

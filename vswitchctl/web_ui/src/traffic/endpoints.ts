@@ -4,12 +4,6 @@ import { api, body, type Schemas } from "../api/client";
 import { nodeOf, site } from "../maps/site";
 import type { SiteNode } from "../maps/site_types";
 
-/** A packet from an external address is traced from at most this many uplinks. */
-const MAX_TRIED_UPLINKS = 64;
-
-/** How far a packet from an uplink gets. Any router may route it, but only one takes it as its own. */
-const PROGRESS = { ignored: 0, unroutable: 1, routed: 2, accepted: 3 };
-
 export const PROTOCOLS = ["icmp", "tcp", "udp", "sctp"] as const;
 
 export interface PathQuery {
@@ -100,9 +94,10 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
       `The web UI cannot trace the protocol "${query.protocol}". Select another protocol, or run: vswitchctl trace --packet`,
     );
   if (protocol !== "icmp" && !query.port) throw new Error("Enter the destination port.");
-  const address = parseAddress(query.from) || query.address;
-  const version = address.includes(":") ? (6 as const) : (4 as const);
   const [sources, destinations] = [query.from, query.to].map(findCandidates);
+  const isFromOutside = !sources.length && parseAddress(query.from);
+  const address = isFromOutside ? "" : parseAddress(query.from) || query.address;
+  const version = address.includes(":") ? (6 as const) : (4 as const);
 
   async function trace(source: string, destination?: Candidate): Promise<Trace> {
     const request = {
@@ -116,7 +111,7 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
     };
     const view = await body(api.POST("/trace", { body: request, signal }));
     const entry = findCandidates(source).at(0) ?? findCandidates(view.source).at(0);
-    return { ...view, topology: entry?.node.topology ?? "" };
+    return { ...view, topology: view.topology || (entry?.node.topology ?? "") };
   }
 
   if (sources.length) {
@@ -124,47 +119,7 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
     return trace(fullName(source), destination);
   }
   // The daemon knows further forms of names, and suggests a correction for a wrong name.
-  if (!parseAddress(query.from)) return trace(query.from, destinations.at(0));
+  if (!isFromOutside) return trace(query.from, destinations.at(0));
   const destination = destinations.length ? closestPair(query.to, destinations, []).source : undefined;
-  return traceFromOutside(address, destination?.node, (uplink) => trace(uplink.id, destination));
-}
-
-function progressOf({ forth: { stages } }: Trace): number {
-  if (stages.some(({ kind }) => kind === "nat" || kind === "inbound-acl")) return PROGRESS.accepted;
-  const router = stages.find(({ kind }) => kind === "router");
-  if (!router) return PROGRESS.ignored;
-  return router.stops ? PROGRESS.unroutable : PROGRESS.routed;
-}
-
-/**
- * Trace a packet from one uplink after another, and return the trace that gets furthest. Only the active gateway
- * host accepts some packets, and a NAT address may belong to the router behind any uplink.
- */
-async function traceFromOutside(
-  address: string,
-  destination: SiteNode | undefined,
-  trace: (uplink: SiteNode) => Promise<Trace>,
-): Promise<Trace> {
-  const uplinks = [...site.peek().nodes.values()]
-    .filter((node) => node.kind === "uplink" && (!destination || node.topology === destination.topology))
-    .sort((a, b) => Number(b.host === destination?.host) - Number(a.host === destination?.host));
-  let best: Trace | undefined;
-  let firstError: unknown;
-  for (const uplink of uplinks.slice(0, MAX_TRIED_UPLINKS)) {
-    try {
-      const result = await trace(uplink);
-      if (progressOf(result) >= (destination ? PROGRESS.routed : PROGRESS.accepted)) return result;
-      if (!best || progressOf(result) > progressOf(best)) best = result;
-    } catch (error) {
-      firstError ??= error; // The uplink may belong to another network, or its host may be down.
-    }
-  }
-  if (uplinks.length > MAX_TRIED_UPLINKS && !(best && progressOf(best)))
-    throw new Error(
-      `None of the first ${MAX_TRIED_UPLINKS} uplinks accepts the packet. Enter the name of an uplink as the source.`,
-    );
-  if (best) return best;
-  throw (
-    firstError ?? new Error(`No interface has the address ${address}, and no uplink leads to the outside.`)
-  );
+  return trace(query.from, destination);
 }

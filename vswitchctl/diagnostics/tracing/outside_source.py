@@ -1,0 +1,190 @@
+"""Find where a traced packet enters if its source is the host, or an address that no endpoint has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import IntEnum
+from ipaddress import ip_address, ip_network
+from typing import Final, NamedTuple
+
+from vswitchctl.diagnostics.flows.packet_fields import parse_headers
+from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
+from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.drivers.through_host.routes import RouteLookup
+from vswitchctl.errors import NotFound, Unreachable, UserError
+from vswitchctl.model.document.placement import is_here, placement
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.topology import HostPort, Topology, Uplink
+from vswitchctl.model.views.trace import TraceRequest, TraceView
+from vswitchctl.topology.queries.nat import outer_owner
+from vswitchctl.topology.queries.routing import uplinks_of
+
+MAX_TRIED_UPLINKS: Final = 64
+
+_NAME_THE_UPLINK: Final = "to choose the uplink, run: vswitchctl trace UPLINK TO --packet ip_src=ADDRESS"
+
+Trace = Callable[[TraceRequest], TraceView]
+
+
+class _Progress(IntEnum):
+    """How far a packet from an uplink gets. Any router may route it, but only one takes it as its own."""
+
+    IGNORED = 0
+    UNROUTABLE = 1
+    ROUTED = 2
+    ACCEPTED = 3
+
+
+class Traced(NamedTuple):
+    """A trace, and the request that names the place where its packet enters."""
+
+    request: TraceRequest
+    view: TraceView
+
+    @property
+    def progress(self) -> _Progress:
+        stages = {stage.kind: stage for stage in self.view.forth.stages}
+        if "nat" in stages or "inbound-acl" in stages:
+            return _Progress.ACCEPTED
+        if "router" not in stages:
+            return _Progress.IGNORED
+        return _Progress.UNROUTABLE if stages["router"].stops else _Progress.ROUTED
+
+
+def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Intent], host: str) -> Traced:
+    """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
+    address = address_of(request.source)
+    try:
+        return Traced(request, trace(request))
+    except NotFound:
+        if not address and request.source not in ("host", host):
+            raise
+        intent = read()
+        if named_nodes(intent, request.source) or _find_holders(intent, address):
+            raise
+    target = _find_target(intent, request.to)
+    is_host = not address or _is_host_address(address)
+    if target and is_host:
+        return _trace_from_host(request, trace, intent, target, host)
+    if not address:
+        raise UserError(
+            "the destination is not an endpoint", "give one of the host's addresses as the source"
+        )
+    traced = _try_uplinks(request, trace, intent, target)
+    if traced is None:
+        reason = f"no endpoint has the IP address {address}, and no uplink leads to it"
+        raise UserError(reason, "to list the addresses, run: vswitchctl show addresses NETWORK")
+    return traced
+
+
+def _is_host_address(address: str) -> bool:
+    with RouteLookup() as lookup:
+        return bool(lookup.devices_with(ip_address(address)))
+
+
+def _find_holders(intent: Intent, address: str) -> list[str]:
+    if not address:
+        return []
+    holders = []
+    for name, stored in intent.items():
+        for end, interface in stored.topology.endpoints().items():
+            allowed = [ip_network(pair.ip) for pair in interface.allowed if pair.ip]
+            if address in interface.bare_ips or ip_network(address) in allowed:
+                holders.append(f"{name}/{end}")
+    return holders
+
+
+def _find_target(intent: Intent, to: str | None) -> Sender | None:
+    """Return the endpoint that the destination names, or the only one that has its address."""
+    if to is None:
+        return None
+    names = _find_holders(intent, address_of(to)) if address_of(to) else [to]
+    if len(names) != 1:
+        return None
+    return Sender(*find_endpoint(intent, names[0]), bridge="", port=0)
+
+
+def _trace_from_host(
+    request: TraceRequest, trace: Trace, intent: Intent, target: Sender, host: str
+) -> Traced:
+    topology = target.topology
+    for end, interface in topology.endpoints().items():
+        node = split_end(end).node
+        is_port = type(topology.nodes[node]) is HostPort and interface.network == target.network
+        if is_port and is_here(placement(topology).get(node, ""), host, target.stored.home):
+            from_port = request.model_copy(update={"source": f"{topology.name}/{end}"})
+            return Traced(from_port, trace(from_port))
+    traced = _try_uplinks(request, trace, intent, target) if address_of(request.source) else None
+    if traced is None or not (traced.view.delivered or uplinks_of(topology, target.network)):
+        raise UserError(
+            f"the host has no port in network '{target.network}'",
+            "to reach its endpoints from the host, add a node such as: host: {kind: host-port, "
+            f"bridge: BRIDGE, interfaces: {{host0: {{network: {target.network}, ip: auto}}}}}}",
+        )
+    return traced
+
+
+def _list_uplinks(topology: Topology, source: str) -> list[str]:
+    """Return all uplinks, or none if the address belongs only to networks that no uplink carries."""
+    networks = [
+        name
+        for name, network in topology.networks.items()
+        if any(ip_address(source) in ip_network(subnet) for subnet in network.subnets)
+    ]
+    if networks and not any(uplinks_of(topology, name) for name in networks):
+        return []
+    return [name for name, node in topology.nodes.items() if isinstance(node, Uplink)]
+
+
+def _sort_uplinks(intent: Intent, request: TraceRequest, target: Sender | None) -> list[str]:
+    """Return the uplinks, beginning with those on the target's host or in front of the NAT address."""
+    likely = list[str]()
+    others = list[str]()
+    to = address_of(request.to)
+    for stored in [target.stored] if target else intent.values():
+        topology = stored.topology
+        hosts = placement(topology)
+        router = to and outer_owner(topology, to)
+        outer = uplinks_of(topology, topology.routers[router].outside or "") if router else []
+        for name in _list_uplinks(topology, request.source):
+            is_near = target and hosts.get(name) == hosts.get(split_end(target.end).node)
+            group = likely if is_near or name in outer else others
+            group.append(f"{topology.name}/{name}")
+    return likely + others
+
+
+def _try_uplinks(request: TraceRequest, trace: Trace, intent: Intent, target: Sender | None) -> Traced | None:
+    """Return the trace that gets furthest, because only the active gateway host accepts some packets."""
+    version = ip_address(request.source).version
+    if request.version not in (None, version) or parse_headers(request.packet).keys() & {
+        "nw_src",
+        "ipv6_src",
+    }:
+        raise UserError(f"the source {request.source} conflicts with --ip or --packet", _NAME_THE_UPLINK)
+    fields = [request.packet, f"ip_src={request.source}"]
+    to = request.to
+    if target and address_of(to):  # On a trunk, only the target's name selects the VLAN.
+        fields.append(f"ip_dst={to}")
+        to = f"{target.topology.name}/{target.end}"
+    update = {"to": to, "version": version, "packet": ",".join(filter(None, fields))}
+    enough = _Progress.ROUTED if target else _Progress.ACCEPTED
+    uplinks = _sort_uplinks(intent, request, target)
+    results = []
+    errors = []
+    for uplink in uplinks[:MAX_TRIED_UPLINKS]:
+        attempt = request.model_copy(update=update | {"source": uplink})
+        try:
+            traced = Traced(attempt, trace(attempt))
+        except (UserError, Unreachable) as error:  # The uplink has another network, or its host is down.
+            errors.append(error)
+            continue
+        if traced.progress >= enough:
+            return traced
+        results.append(traced)
+    if len(uplinks) > MAX_TRIED_UPLINKS and not any(traced.progress for traced in results):
+        raise UserError(f"none of the first {MAX_TRIED_UPLINKS} uplinks accepts the packet", _NAME_THE_UPLINK)
+    if errors and not results:
+        raise errors[0]
+    return max(results, key=lambda traced: traced.progress, default=None)
