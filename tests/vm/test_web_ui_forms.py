@@ -22,6 +22,15 @@ from tests.support.web_ui_map import show_path
 
 MAC = "52:54:00:aa:00:01"
 LIBVIRT_LINE = "    libvirt: true\n"
+LAN = """
+ip netns add lan
+ip link add nic0 up type veth peer name eth0 netns lan
+ip -n lan link set eth0 up
+ip -n lan address add 192.0.2.1/24 dev eth0
+ip netns exec lan ethtool -K eth0 tx off
+ip address add 192.0.2.20/24 dev nic0
+ip route add default via 192.0.2.1
+"""
 
 
 @pytest.fixture
@@ -47,6 +56,40 @@ def request_lease(vm: Console) -> str:
     )
     (address,) = re.findall(r"lease of ([\d.]+) obtained", output)
     return str(address)
+
+
+def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
+    host: Hypervisor, stack: HypervisorStack, browser: Browser
+) -> None:
+    host.run("sh", "-ec", LAN)
+    fetch = ("curl", "-sm3", "--noproxy", "*")
+    fetch_from_lan = partial(host.succeeds, "ip", "netns", "exec", "lan", *fetch, "192.0.2.20:8080")
+    starter = stack.cli("init", "-")
+    with page_of(browser, stack) as page:
+        show(page, "networks")
+        expect(page.locator("h1")).to_have_text("Networks")
+        change_with_button(page, "Create a network for VMs")
+        expect(button(page, "Create a network for VMs")).to_have_count(0)
+        assert stack.cli("export", "local") == starter
+        assert "name: local2" in stack.get("/topologies:starter")["text"]
+        change_with_form(page, "Add network", {"Name": "more", "Subnets": "10.9.0.0/24"})
+        until(lambda: "more" in host.virsh("net-list"), "libvirt has the second network too")
+
+        host.define("vm1", Nic(MAC, kind="network", source="vms"))
+        with closing(host.boot("vm1")) as console:
+            address = request_lease(console)
+            assert console.succeeds("httpd -p 22 -h /www")
+        until(lambda: host.succeeds(*fetch, f"{address}:22"), "the host reaches the port of SSH")
+        show(page, "node/local/vm1")
+        expect(rows(page, "Interfaces").get_by_role("link").first).to_have_text("vm1")
+
+        show(page, "routers/nat")
+        change_with_form(page, "Add port forward", {"Outside port": "8080", "Target": "vms/vm1:80"})
+        assert not fetch_from_lan()
+        show(page, "acls")
+        change_with_form(page, "Add rule", {"ACL": "vms", "Protocol": "tcp", "Ports": "80"})
+        until(fetch_from_lan, "the forward leads to the VM")
+    host.virsh("destroy", "vm1")
 
 
 def test_everyday_tasks_need_no_editor(office: Office, vm: Console) -> None:

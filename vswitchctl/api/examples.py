@@ -68,7 +68,13 @@ from vswitchctl.model.views.status import StatusView
 from vswitchctl.model.views.switch_stats import BucketView, FlowGroupView, PortCountersView
 from vswitchctl.model.views.tokens import CallerView, CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
-from vswitchctl.model.views.topology_file import EditedFileView, FileEdit, FileEdits, TopologyFileView
+from vswitchctl.model.views.topology_file import (
+    EditedFileView,
+    FileEdit,
+    FileEdits,
+    StarterView,
+    TopologyFileView,
+)
 from vswitchctl.model.views.traffic import HostTraffic, ObservedTraffic, ReachabilityView
 
 NAME: Final = "web"
@@ -200,6 +206,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
             ),
         ),
     ),
+    StarterView(file="local.yaml", text="name: local\n"),
     entities.TopologyText(text="name: web\ntenants: {red: {}}\n", file="web.yaml"),
     entities.ReadTopology(document=None, findings=(VALIDATION_ERROR,)),
     PlanView(

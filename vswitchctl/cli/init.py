@@ -12,11 +12,12 @@ from urllib.parse import urlsplit
 
 import typer
 
+from vswitchctl.cli import init_files
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
-from vswitchctl.cli.starter import files
-from vswitchctl.cli.starter.request import (
+from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.starter.request import (
     Request,
     Template,
     is_name,
@@ -24,10 +25,9 @@ from vswitchctl.cli.starter.request import (
     parse_hosts,
     parse_outside_address,
 )
-from vswitchctl.errors import Unreachable, VswitchctlError
 
 if TYPE_CHECKING:
-    from vswitchctl.cli.starter.proposal import Proposal
+    from vswitchctl.starter.proposal import Proposal
 
 DEFAULT_FILE = Path("topology.yaml")
 
@@ -127,13 +127,13 @@ def init(
     selects the slower userspace datapath, so that the host keeps its addresses. The host then cannot reach
     the router's outside address.
     """
-    from vswitchctl.cli.starter.proposal import propose
-    from vswitchctl.cli.starter.templates import SCHEMA_FILE, render
     from vswitchctl.drivers.netlink.host_network import read_host_network
+    from vswitchctl.starter.proposal import propose
+    from vswitchctl.starter.templates import SCHEMA_FILE, render
 
     to_stdout = str(file) == "-"
     if not to_stdout:
-        files.check_target(file, force=force)
+        init_files.check_target(file, force=force)
     topology_name = _default_name(file, template) if name is None else name
     host_addresses = parse_hosts(hosts or ())
     outside_ip, outside_prefix = parse_outside_address(outside_address)
@@ -151,13 +151,13 @@ def init(
     own_name = "" if template is Template.NAT else context.settings(ctx).host
     proposal = propose(request, read_host_network(), own_name, _cluster_hosts(ctx, request))
     text = render(proposal, with_schema=not to_stdout)
-    files.check_text(text)
+    init_files.check_text(text)
 
     schema = None
     if not to_stdout:
-        files.write_file(file, text, force=force)
+        init_files.write_file(file, text, force=force)
         schema = file.with_name(SCHEMA_FILE)
-        warning = files.write_schema(schema, force=force)
+        warning = init_files.write_schema(schema, force=force)
         if warning:
             warning_line(warning)
             schema = None
@@ -221,7 +221,7 @@ def _parse_host_ip(endpoint: str) -> str:
 
 
 def _summary_lines(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
-    from vswitchctl.cli.starter.templates import network_names
+    from vswitchctl.starter.templates import network_names
 
     request = proposal.request
     uplink = proposal.uplink
@@ -249,9 +249,9 @@ def _check_lines(proposal: Proposal) -> Iterator[str]:
 
 
 def _next_steps(proposal: Proposal, file: Path) -> Iterator[str]:
-    from vswitchctl.cli.starter.templates import network_names
+    from vswitchctl.starter.templates import network_names
 
-    path = files.shell_word(file)
+    path = init_files.shell_word(file)
     yield from ("", "Then run these commands as root:")
     yield "  vswitchctl up    # Skip this command if the daemon is already running."
     yield f"  vswitchctl plan {path}"

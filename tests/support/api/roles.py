@@ -34,6 +34,7 @@ TABLE = {
     "GET /topologies/{topology}:file": Ask("/topologies/shared:file", O),
     "POST /topologies/{topology}:edit": Ask("/topologies/shared:edit", O, body={"edits": []}),
     "GET /topologies:schema": Ask("/topologies:schema", V),
+    "GET /topologies:starter": Ask("/topologies:starter", V),
     "GET /topologies": Ask("/topologies", V, tenant=200),
     "GET /topologies:parts": Ask("/topologies:parts", V),
     "POST /topologies:plan": Ask("/topologies:plan", V, body=document()),

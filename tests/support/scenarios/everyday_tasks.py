@@ -125,6 +125,7 @@ def add_a_network_with_dhcp(office: Office) -> None:
     show(page, "networks")
     button(page, "Add network").click()
     field(page, "Name").fill("guests")
+    field(page, "Let VMs join the network in libvirt").uncheck()
     submit_form(page, {"Subnets": "10.3.0.0/24", "Router": "edge", "Serve DHCP and DNS": True})
     expect(rows(page, "Networks").filter(has_text="guests")).to_contain_text("10.3.0.0/24")
 

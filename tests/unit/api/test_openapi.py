@@ -20,6 +20,7 @@ OPERATIONS = {
     "get_topology_text": "GET /topologies/{topology}:text",
     "get_topology_file": "GET /topologies/{topology}:file",
     "edit_topology_file": "POST /topologies/{topology}:edit",
+    "get_starter_file": "GET /topologies:starter",
     "get_topology_schema": "GET /topologies:schema",
     "list_topologies": "GET /topologies",
     "list_topology_parts": "GET /topologies:parts",

@@ -13,13 +13,13 @@ import pytest
 import yaml
 
 from tests.support.api.command_line import CommandLine
-from vswitchctl.cli.starter.proposal import propose
-from vswitchctl.cli.starter.request import Request, Template, parse_hosts
-from vswitchctl.cli.starter.templates import render
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.starter.proposal import propose
+from vswitchctl.starter.request import Request, Template, parse_hosts
+from vswitchctl.starter.templates import render
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.queries.through_host import find_exits

@@ -72,7 +72,7 @@ COMMANDS = {
 """The command that is made for a call."""
 
 WITHOUT = {
-    "GET /topologies:schema",
+    *("GET /topologies:schema", "GET /topologies:starter"),
     *("GET /acl-audits:local", "POST /trace/lookup"),
     *("GET /topologies:parts", "POST /topologies/{name}:plan-destroy", "GET /topologies/{name}/acls"),
     *("GET /operations/{operation_id}", "GET /operations/{operation_id}/events", "POST /trace/switch"),

@@ -79,7 +79,9 @@ def test_headers_that_were_not_recorded_do_not_become_any(open_ui: OpenUi) -> No
 def test_a_new_network_gets_its_tenant_and_its_vlan_on_the_lan(open_ui: OpenUi) -> None:
     page = open_ui("networks", role=Role.OPERATOR)
     button(page, "Add network").click()
-    fill_form(page, {"Name": "guests", "Tenant": "shop", "VLAN ID on LAN rack": "177"})
+    fill_form(
+        page, {"Name": "guests", "Tenant": "shop", "Subnets": "10.77.0.0/24", "VLAN ID on LAN rack": "177"}
+    )
     preview(page)
     expect(changed_lines(page, "added").filter(has_text="tenant: shop")).to_have_count(1)
     expect(changed_lines(page, "added").filter(has_text="guests: 177")).to_have_count(1)

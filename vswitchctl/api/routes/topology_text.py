@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import cache, partial
+from itertools import chain, count
 from typing import Annotated, Any
 
 from fastapi import Query, Response
@@ -12,10 +13,14 @@ from vswitchctl.api.middleware.conditional import MAX_GENERATION
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_validation import stored_standalone_nodes
+from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, TopologyText
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, TopologyFileView
+from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, StarterView, TopologyFileView
+from vswitchctl.starter.proposal import propose
+from vswitchctl.starter.request import Request
+from vswitchctl.starter.templates import render
 from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.formats.input_files import FORMATS
 from vswitchctl.topology.formats.networkx_io import dump_yaml
@@ -35,6 +40,17 @@ _cached_schema = cache(json_schema_text)
 def schema() -> Response:
     """Return the JSON Schema of the topology file."""
     return Response(_cached_schema(), media_type="application/json")
+
+
+@router.get(":starter", operation_id="get_starter_file")
+def starter(host: HostDep) -> StarterView:
+    """Return the file that `init` would write on this host, under a name that no topology has."""
+    taken = {topology.name for topology in host.inventory.topologies()}
+    names = chain(["local"], (f"local{number}" for number in count(2)))
+    name = next(name for name in names if name not in taken)
+    proposal = propose(Request(name=name), read_host_network(), host.name, {})
+    content = render(proposal, with_schema=False)
+    return StarterView(file=f"{name}.yaml", text=content, checks=tuple(proposal.checks))
 
 
 @router.post(":read", operation_id="read_topology_text")

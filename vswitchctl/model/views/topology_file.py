@@ -12,6 +12,14 @@ from vswitchctl.model.views.entities import DocumentFindingView
 MAX_EDITS = 1000
 
 
+class StarterView(View):
+    """A proposed topology file with a network for VMs."""
+
+    file: str
+    text: str
+    checks: tuple[str, ...] = Field((), description="The guesses that you must check before you apply it.")
+
+
 class TopologyFileView(View):
     """The text of one generation of a topology, as a YAML file."""
 

@@ -17,11 +17,11 @@ import {
   type AppliedFile,
   baseName,
   checkText,
-  decodeText,
   encodeText,
   type Finding,
   hasChanged,
   loadFile,
+  loadStarter,
   readLocalFile,
 } from "./files";
 import { proposeText } from "./proposals";
@@ -32,7 +32,6 @@ const MAX_LISTED_FINDINGS = 200;
 
 /** The name of a new topology in the address. No real topology can have this name. */
 const NEW_TOPOLOGY = "~new";
-const TEMPLATE = decodeText("topology.yaml", "name: my-site\n\nnodes:\n  br0: {kind: bridge}\n");
 
 export function Editor() {
   const all = topologies.data.value;
@@ -54,9 +53,10 @@ export function Editor() {
 function TopologyEditor({ name, generation }: { name: string; generation: number | undefined }) {
   const query = useQuery(async () => (generation ? loadFile(name) : undefined), [generation]);
   const applied = generation ? query.data : undefined;
+  const isNew = name === NEW_TOPOLOGY;
+  const starter = useQuery(async () => (isNew ? loadStarter() : undefined), []);
   const draft = drafts.value.get(name);
-  const shown: Draft | undefined =
-    draft ?? (name === NEW_TOPOLOGY ? TEMPLATE : applied && { ...applied, base: applied });
+  const shown: Draft | undefined = draft ?? starter.data ?? (applied && { ...applied, base: applied });
   const [reviewed, setReviewed] = useState<Draft>();
   const appliedName = useRef(name);
   const fileInput = useRef<HTMLInputElement>(null);
@@ -112,7 +112,7 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   );
   return (
     <View fill title="Editor" actions={actions}>
-      <Failure error={task.error || query.error} />
+      <Failure error={task.error || query.error || starter.error} />
       {isOutdated && !reviewed && <Conflict name={name} draft={draft} applied={applied} />}
       {applied && !applied.original && shown?.file === applied.file && (
         <Notice tone="info">
@@ -126,7 +126,7 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
         </Notice>
       )}
       {shown && <Workspace name={name} shown={shown} applied={applied} />}
-      {!shown && !generation && <Notice tone="warn">Topology {name} does not exist.</Notice>}
+      {!shown && !generation && !isNew && <Notice tone="warn">Topology {name} does not exist.</Notice>}
       {!shown && !!generation && !query.error && <Loading />}
       {reviewed && (
         <ReviewDialog

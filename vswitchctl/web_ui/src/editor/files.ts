@@ -52,6 +52,12 @@ export async function loadFile(topology: string, generation?: number): Promise<A
   return { ...view, ...decodeText(view.file, view.text) };
 }
 
+/** Return the file that `vswitchctl init` would write on the daemon's host. */
+export async function loadStarter() {
+  const { file, text, checks } = await body(api.GET("/topologies:starter"));
+  return { ...decodeText(file, text), checks };
+}
+
 /** Ask the daemon for the text of `base` with some edits. Each finding names the path of its key. */
 export async function editFile(base: AppliedFile, edits: FileEdit[]) {
   const { topology, generation } = base;

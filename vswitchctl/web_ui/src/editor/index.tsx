@@ -1,9 +1,9 @@
 /** The views and buttons that change a topology. Their code is loaded when it is first used. */
 
-import { Eye, ListChecks } from "lucide-preact";
+import { Eye, ListChecks, Plus } from "lucide-preact";
 import { useLayoutEffect } from "preact/hooks";
 import { Notice, View } from "../components";
-import { interfaces, topologies } from "../state/inventory";
+import { interfaces, portGroups, topologies } from "../state/inventory";
 import { type ObjectRef, route } from "../state/router";
 import { isOperator, isTenant } from "../state/session";
 import { Confirmation } from "./confirmation";
@@ -13,6 +13,7 @@ import "./editor.css";
 const Editor = lazy(async () => (await import("./editor_view")).Editor);
 const History = lazy(async () => (await import("./history_view")).History);
 const UndoDialog = lazy(async () => (await import("./review_dialog")).UndoDialog);
+const StarterDialog = lazy(async () => (await import("./review_dialog")).StarterDialog);
 const StartAuditDialog = lazy(async () => (await import("./audit_dialogs")).StartAuditDialog);
 const SuggestionsDialog = lazy(async () => (await import("./audit_dialogs")).SuggestionsDialog);
 
@@ -24,6 +25,20 @@ const refusal = (title: string) => (
 
 export const EditorView = () => (isTenant.value ? refusal("Editor") : <Editor />);
 export const HistoryView = () => (isTenant.value ? refusal("History") : <History />);
+
+/** Offer the file of `init` until the site has a network in libvirt, which always has a port group. */
+export function StarterButton() {
+  if (!isOperator.value || portGroups.data.value?.length !== 0) return null;
+  const title = "Create a network for VMs";
+  return (
+    <button
+      class="primary"
+      onClick={() => (openDialog.value = <StarterDialog title={title} onClose={closeDialog} />)}
+    >
+      <Plus size={16} /> {title}
+    </button>
+  );
+}
 
 export function TopologyActions({ object }: { object: ObjectRef }) {
   if (object.kind !== "node" || isTenant.value) return null;

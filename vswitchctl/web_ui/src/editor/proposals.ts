@@ -13,6 +13,7 @@ import {
   loadDocument,
   loadFile,
   loadHistory,
+  loadStarter,
   type TextFile,
 } from "./files";
 
@@ -108,6 +109,14 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
     needsTimer: unconfirmed.length > 0,
     commit,
   };
+}
+
+export async function proposeStarter(): Promise<Proposal> {
+  const { checks = [], ...file } = await loadStarter();
+  const proposal = await proposeText(file);
+  if (checks.length)
+    proposal.warnings.push(...checks, "To change this file, choose New topology in the Editor.");
+  return proposal;
 }
 
 /** The errors that the edits of a form would leave in the file. */

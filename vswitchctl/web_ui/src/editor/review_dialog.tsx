@@ -11,7 +11,7 @@ import { DiffView } from "./diff_view";
 import { describeError, Failure, useTask, Warnings } from "./feedback";
 import { baseName, loadHistory } from "./files";
 import { PlanSummary } from "./plan_summary";
-import { nameGeneration, type Proposal, proposeUndo } from "./proposals";
+import { nameGeneration, type Proposal, proposeStarter, proposeUndo } from "./proposals";
 
 const TIMER_MINUTES = [1, 5, 15];
 const DEFAULT_TIMER_MINUTES = 5;
@@ -91,6 +91,10 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
       </div>
     </Dialog>
   );
+}
+
+export function StarterDialog(props: Pick<Props, "title" | "onClose">) {
+  return <ReviewDialog {...props} propose={proposeStarter} />;
 }
 
 /** Review the undo of the last change. */

@@ -3,7 +3,7 @@
 import type { FileEdit } from "../editor/files";
 import { asList, type KeyPath, valueAt } from "../editor/yaml_values";
 import { type Form, type FormFunction, splitList } from "./form";
-import { addressesOf, hasNamesake, type Nic } from "./names";
+import { addressesOf, hasNamesake, namesOf, type Nic } from "./names";
 
 const RENEWAL = "A VM that uses DHCP gets another address only when it asks for a lease again.";
 
@@ -34,7 +34,11 @@ function withPrefixLength(nic: Nic, address: string): string {
 function entryOf({ subject }: Form, nic: Nic): string {
   const entries = subject.topology.networks?.[nic.network].addresses ?? {};
   const withMac = `${nic.domain}:${nic.mac}`;
-  if (withMac in entries) return withMac;
+  // The file may have the MAC address in capitals.
+  const written = namesOf(valueAt(subject.written, ["networks", nic.network, "addresses"]) as object);
+  const isEntry = (name: string) =>
+    name.startsWith(nic.domain) && name.toLowerCase() === withMac.toLowerCase();
+  if (withMac in entries) return written.find(isEntry) ?? withMac;
   const assigned = asList(valueAt(entries, [nic.domain])).map((address) => String(address).split("/")[0]);
   const isSibling = (other: Nic) => other !== nic && other.node === nic.node && other.network === nic.network;
   const hasEntry = addressesOf(nic).some((address) => assigned.includes(address));

@@ -23,14 +23,15 @@ function findInRouters({ subject: { written } }: Form, network: string) {
   }
 }
 
-function askRouter(form: Form, network: string, isNew: boolean) {
+function askRouter(form: Form, network: string, isNew: boolean, sibling = "") {
   const { routers = {} } = form.subject.topology;
   const current = isNew ? undefined : findInRouters(form, network);
   const edits: FileEdit[] = [];
   const isOutside = Object.values(routers).some(({ outside }) => outside === network);
   if (isOutside || !namesOf(routers).length) return { isRouted: isOutside, edits };
   const choices = [{ value: "", label: "none" }, ...namesOf(routers)];
-  const router = form.ask("router", { label: "Router", choices, initial: current?.router, isNarrow: true });
+  const initial = (current ?? findInRouters(form, sibling))?.router;
+  const router = form.ask("router", { label: "Router", choices, initial, isNarrow: true });
   if (current && router !== current.router) edits.push({ op: "remove", path: current.path });
   if (router && router !== current?.router)
     edits.push({ op: "insert", path: ["routers", router, "networks"], value: network });
@@ -76,16 +77,18 @@ function warnOfJoinedVms({ subject, warnings }: Form, network: string): void {
     );
 }
 
-function askNetwork(network: Entry, name: string, isNew: boolean): FileEdit[] {
+/** If the tenant has a network for VMs, the `sibling`, then a new network is proposed to be one too. */
+function askNetwork(network: Entry, name: string, isNew: boolean, sibling?: string): FileEdit[] {
   const { form } = network;
   const subnets = network.ask("subnets", { label: "Subnets", hint: "For example 10.1.0.0/24" }, WORDS);
-  const { isRouted, edits } = askRouter(form, name, isNew);
+  const { isRouted, edits } = askRouter(form, name, isNew, sibling);
   const gateway = { label: "Gateway", initial: firstAddresses(subnets), isRequired: true, isNarrow: true };
   if (isRouted) network.ask("gateway", gateway, WORDS);
   else network.drop("gateway");
   const vlans = askVlans(form, name, isNew);
-  network.askFlag("dhcp", { label: "Serve DHCP and DNS" });
-  const canJoin = network.askFlag("libvirt", { label: "Let VMs join the network in libvirt" });
+  const initial = sibling && "on";
+  network.askFlag("dhcp", { label: "Serve DHCP and DNS", initial });
+  const canJoin = network.askFlag("libvirt", { label: "Let VMs join the network in libvirt", initial });
   if (!canJoin && !isNew) warnOfJoinedVms(form, name);
   network.askDescription();
   return [...network.edits(), ...edits, ...vlans];
@@ -102,8 +105,13 @@ export const addNetwork = (): FormFunction => (form) => {
   const name = form.askName(["networks"], { label: "Name" });
   const network = new Entry(form, ["networks", name]);
   const tenants = namesOf(form.subject.topology.tenants);
-  if (tenants.length > 1) network.ask("tenant", { label: "Tenant", choices: tenants });
-  return askNetwork(network, name, true);
+  const tenant =
+    tenants.length > 1 ? network.ask("tenant", { label: "Tenant", choices: tenants }) : tenants[0];
+  const { networks = {} } = form.subject.topology;
+  const sibling = namesOf(networks).find(
+    (other) => networks[other].libvirt && networks[other].tenant === tenant,
+  );
+  return askNetwork(network, name, true, sibling);
 };
 
 export const changeNetwork =

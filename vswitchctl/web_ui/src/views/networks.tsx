@@ -2,6 +2,7 @@
 
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
+import { StarterButton } from "../editor";
 import { byName, formatNumber } from "../format";
 import { AddButton, buttonColumn, EntryButtons } from "../forms";
 import { healthOfEntity, healthOfNodes } from "../objects/health";
@@ -216,7 +217,12 @@ const TABS = {
 };
 
 const ACTIONS = {
-  Networks: <AddButton noun="network" class="primary" form={(forms) => forms.addNetwork()} />,
+  Networks: (
+    <>
+      <StarterButton />
+      <AddButton noun="network" class="primary" form={(forms) => forms.addNetwork()} />
+    </>
+  ),
   "Port groups": <AddButton noun="port group" class="primary" form={(forms) => forms.addPortGroup()} />,
 };
 

@@ -13,6 +13,7 @@ import {
 } from "lucide-preact";
 import type { Schemas } from "../api/client";
 import { Card, Empty, ObjectLink, View } from "../components";
+import { StarterButton } from "../editor";
 import { count, formatNumber, formatRate } from "../format";
 import { idOf, interfaceLabel, isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { isStatusCurrent, outOfSync, problems, status, warningKinds } from "../state/health";
@@ -212,7 +213,7 @@ function BusiestEndpoints() {
 
 export function Overview() {
   return (
-    <View title="Overview">
+    <View title="Overview" actions={topologies.data.value?.length === 0 && <StarterButton />}>
       <Headline />
       <ProblemCard title="Problems" items={problems.value} />
       <ProblemCard title="Not in sync" items={syncItems()} />

@@ -8,9 +8,9 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from itertools import chain, islice
 from typing import Final
 
-from vswitchctl.cli.starter.request import Request
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_network import HostNetwork
+from vswitchctl.starter.request import Request
 
 PRIVATE_RANGES: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 """The private IPv4 address ranges of RFC 1918."""

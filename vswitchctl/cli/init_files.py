@@ -6,8 +6,8 @@ import shlex
 from pathlib import Path
 
 from vswitchctl.cli.common.output_file import replace_file
-from vswitchctl.cli.starter.request import Template
 from vswitchctl.errors import UserError
+from vswitchctl.starter.request import Template
 
 
 def check_target(file: Path, *, force: bool) -> None:

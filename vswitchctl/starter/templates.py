@@ -10,9 +10,9 @@ from typing import Final
 
 import yaml
 
-from vswitchctl.cli.starter.proposal import VLANS_CHECK, Proposal
-from vswitchctl.cli.starter.request import Template
 from vswitchctl.model.topology import Host
+from vswitchctl.starter.proposal import VLANS_CHECK, Proposal
+from vswitchctl.starter.request import Template
 from vswitchctl.topology.graph.mtu import TUNNEL_OVERHEAD
 
 SCHEMA_FILE: Final = "topology.schema.json"

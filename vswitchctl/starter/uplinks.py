@@ -11,11 +11,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from vswitchctl.cli.starter.request import Request, Template, is_device_name
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork
 from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.starter.request import Request, Template, is_device_name
 
 UPLINK_KINDS: Final = frozenset({"", "bond", "team", "vlan", "veth", "dsa", "bridge"})
 """The Linux device types that can be an uplink. The empty string stands for a physical NIC.

@@ -8,13 +8,13 @@ from ipaddress import IPv4Network, ip_network
 from itertools import count
 from typing import Final
 
-from vswitchctl.cli.starter.addresses import Outside, choose_outside, example_outside, inside_subnets
-from vswitchctl.cli.starter.hosts import SiteHosts, choose_hosts
-from vswitchctl.cli.starter.request import Request, Template
-from vswitchctl.cli.starter.uplinks import UplinkChoice, choose_uplink, obstacle
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 from vswitchctl.model.state.host_network import HostNetwork
+from vswitchctl.starter.addresses import Outside, choose_outside, example_outside, inside_subnets
+from vswitchctl.starter.hosts import SiteHosts, choose_hosts
+from vswitchctl.starter.request import Request, Template
+from vswitchctl.starter.uplinks import UplinkChoice, choose_uplink, obstacle
 
 PLACEHOLDER_UPLINK: Final = UplinkChoice(
     "CHANGE-ME",

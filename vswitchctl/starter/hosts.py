@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv4Network, ip_interface
 from typing import Final
 
-from vswitchctl.cli.starter.addresses import example_subnet
-from vswitchctl.cli.starter.request import Request, Template, is_name
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_network import HostNetwork
+from vswitchctl.starter.addresses import example_subnet
+from vswitchctl.starter.request import Request, Template, is_name
 
 EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
 

@@ -1,1 +1,0 @@
-"""The implementation of `init`, which proposes values for a new topology file and renders a template."""
