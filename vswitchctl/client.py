@@ -5,9 +5,13 @@ Its methods return the objects of the REST API, and raise the classes of `vswitc
 
 from __future__ import annotations
 
+import re
+import shlex
+import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
@@ -16,10 +20,13 @@ from pydantic import BaseModel, ValidationError
 
 from vswitchctl.api_client.client import Client as ApiClient
 from vswitchctl.api_client.client import quote_name
+from vswitchctl.api_client.local_namespace import find_namespace
 from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.api_client.remote import Remote
+from vswitchctl.app_runner.child import ChildApp
 from vswitchctl.changes.change_findings import as_warning
-from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.drivers.child_process import Children, end_group
+from vswitchctl.errors import Conflict, NotFound, Outdated, Unreachable, UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Link, Topology, link_name
 from vswitchctl.model.views.common import Status, View
@@ -28,6 +35,7 @@ from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import BridgeView, TopologyView
 from vswitchctl.model.views.links import LinkHoldView
 from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.ping import PingRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -42,6 +50,7 @@ from vswitchctl.topology.formats.drawn_graph import OVERRIDDEN_EDGE
 from vswitchctl.topology.formats.networkx_io import flatten_attributes, require_graph
 from vswitchctl.topology.loading.marked_data import Place, mark
 from vswitchctl.topology.loading.marked_data import Source as MarkedSource
+from vswitchctl.topology.queries.controllers import controlled_bridges
 from vswitchctl.topology.validate import assemble, reading_warnings, validate_submitted
 
 if TYPE_CHECKING:
@@ -57,6 +66,8 @@ R = TypeVar("R", bound=BaseModel)
 W = TypeVar("W", PlanView, OperationView)
 
 WAIT = scaled(120.0)
+
+_ARGUMENT = re.compile(r"(?<=\s)[^\s;&|]+")
 
 _CONDITIONS = ("match", "has")
 """A flow must fulfil all items of these filters, so an empty list rightly selects every flow."""
@@ -86,6 +97,8 @@ class Client:
         # The command line's client adds each host that is missing from a reply, with the reason.
         self._unreachable_hosts: dict[str, str] = {}
         self._cleanup = ExitStack()
+        self._children = self._cleanup.enter_context(Children())
+        self._children_by_topology: dict[str, Children] = {}
         self._api = self._cleanup.enter_context(ApiClient(daemon, missing=self._unreachable_hosts))
 
     def __enter__(self) -> Self:
@@ -118,6 +131,75 @@ class Client:
     def destroy(self, name: str, *, wait: float = WAIT) -> OperationView:
         """Delete a topology, and wait until all hosts have removed it."""
         return _finished(self._api.destroy(name, wait=wait))
+
+    @contextmanager
+    def running(self, topology: Source, *, app: Path | str | None = None) -> Iterator[str]:
+        """Apply a new topology for a `with` block, and yield its name.
+
+        `app` has the arguments of `vswitchctl app run`, and the block begins when the bridges have its first
+        flows. After it, the app and the commands of `run` and `start` end, and the topology is destroyed.
+        """
+        document = _submitted(_load(topology))
+        name = document.topology.name
+        if any(applied.name == name for applied in self.topologies()):
+            raise Conflict(f"topology '{name}' is already applied", "destroy it, or choose another name")
+        with ExitStack() as removal, Children() as children:
+            child = None
+            if app is not None:
+                self._api.require_local()
+                child = ChildApp(_app_arguments(app, document.topology), children)
+            removal.callback(self._destroy_if_applied, name)
+            try:
+                _finished(self._api.apply(document, expected_generation=0, wait=WAIT))
+            except Outdated:
+                removal.pop_all()  # Someone else has just taken the name.
+                raise
+            self._children_by_topology[name] = children
+            removal.callback(self._children_by_topology.pop, name)
+            if child is not None:
+                bridges = self._list("/bridges", BridgeView, topology=name)
+                child.wait_for_bridges(bridge.dpid for bridge in bridges if bridge.controlled)
+            yield name
+
+    def _destroy_if_applied(self, name: str) -> None:
+        with suppress(NotFound):
+            self.destroy(name)
+
+    def start(
+        self, node: str, command: str, *, literal: bool = False, **options: Any
+    ) -> subprocess.Popen[str]:
+        """Start a line of bash in a local namespace, until the end of `running` or else of the client.
+
+        A word that names a node becomes its address, unless `literal` is true. The options are Popen's.
+        """
+        namespace = find_namespace(self._api, node)
+        if not literal:
+            command = _ARGUMENT.sub(lambda word: namespace.addresses.get(word[0], word[0]), command)
+        children = self._children_by_topology.get(namespace.topology, self._children)
+        return children.start(["vswitchctl.drivers.namespace_exec", node, "bash", "-c", command], **options)
+
+    def run(self, node: str, command: str, *, literal: bool = False, timeout: float | None = None) -> str:
+        """Run a command as `start` does, and return its output. Raise the errors of `check_output`."""
+        # A pipe would stay open for as long as a job in the background runs.
+        with tempfile.TemporaryFile("a+", errors="replace") as file:
+            process = self.start(node, command, literal=literal, stdout=file)
+            try:
+                code = process.wait(timeout)
+            finally:
+                end_group(process)
+            file.seek(0)
+            output = file.read()
+        if code != 0:
+            raise subprocess.CalledProcessError(code, command, output)
+        return output
+
+    def ping(self, source: str, to: str, *, count: int = 1, timeout: float | None = None) -> list[float]:
+        """Send real pings, and return the round-trip time of each reply in milliseconds."""
+        request = _request(PingRequest, pairs=[{"source": source, "to": to}], count=count, timeout=timeout)
+        (result,) = self._api.ping(request).results
+        if result.status == "unknown":
+            raise UserError(f"cannot ping from '{source}' to '{to}': {result.reason}")
+        return [time for time in result.round_trips_ms if time is not None]
 
     def topologies(self) -> tuple[TopologyView, ...]:
         with self._all_hosts():
@@ -219,6 +301,16 @@ class Client:
 
 def _print_note(message: str) -> None:
     print(f"note: {escape_line(message)}", file=sys.stderr)
+
+
+def _app_arguments(app: Path | str, topology: Topology) -> list[str]:
+    addresses = {bridge.controller for bridge in controlled_bridges(topology).values()}
+    if len(addresses) != 1:
+        raise UserError(
+            "an app needs bridges that name one controller", "give them the key 'controller: app'"
+        )
+    words = shlex.split(app) if isinstance(app, str) else [str(app)]
+    return [f"--listen={addresses.pop()}", *words]
 
 
 def _hold_path(topology: str, a: str, b: str) -> str:

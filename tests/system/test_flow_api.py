@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -343,14 +341,21 @@ def test_every_route_reads_the_groups_of_equal_paths(shared: Stack, tmp_path: Pa
     shared.cli("destroy", "fabric", "--yes")
 
 
-def test_the_program_of_the_guide_builds_a_ring(shared: Stack, tmp_path: Path) -> None:
-    (block,) = documents.blocks("python", "docs/how-to/automate-with-python.md")
-    command = [sys.executable, "-c", block.text]
-    done = subprocess.run(command, env=shared.env, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    assert "h1:eth0 reaches h2:eth0" in done.stdout
-    assert done.stdout.count("in-sync []") == 5
-    until_pinged("h1", "10.0.0.2", "the ring carries packets")
+def test_the_client_builds_a_ring_and_reads_it_back(shared: Stack) -> None:
+    ring = nx.cycle_graph(["s1", "s2", "s3"])
+    nx.set_node_attributes(ring, "bridge", "kind")
+    for n in (1, 2):
+        ring.add_node(f"h{n}", kind="namespace", tenant="lab", network="lan", ip=f"10.0.0.{n}/24")
+        ring.add_edge(f"h{n}", f"s{n}")
     with Client(socket=shared.run_dir / "api.sock") as client:
-        client.destroy("ring")
+        assert client.plan(ring).changes
+        name = client.apply(ring).topology
+        assert "h1:eth0 reaches h2:eth0" in client.trace("h1", "h2", protocol="tcp", port=80).sentence
+        assert client.verify(name).holds
+        assert len(client.flows(bridge="s1", has=["dl_dst"], sort="packets", limit=3)) == 3
+        links = [(link["status"], link["faults"]) for *_, link in client.graph(name).edges(data=True)]
+        assert links == [("in-sync", [])] * 5
+        assert next(client.events(topology=name)).message
+        until_pinged("h1", "10.0.0.2", "the ring carries packets")
+        client.destroy(name)
     assert "s1" not in shared.vsctl("list-br")

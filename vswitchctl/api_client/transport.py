@@ -88,6 +88,10 @@ class Transport:
     def __exit__(self, *_: object) -> None:
         self._connections.close()
 
+    def require_local(self) -> None:
+        if not isinstance(self._daemon, Path):
+            raise UserError("the API does not run programs", "log in to the host, and omit the URL there")
+
     @contextmanager
     def call(
         self,

@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from vswitchctl.app_runner.launch import Options
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.drivers.ovsdb.controller_attempts import restart_attempts
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.document.controllers import APP_ADDRESS
 
 LOG = logging.getLogger(__name__)
 
 
-def listen_on_loopback(options: Options) -> Listener | None:
-    """Listen on the TCP address that the bridges name, unless it may be meant for another controller."""
+def listen_for_daemon(options: Options) -> Iterator[Listener]:
+    """Serve `controller: app`, and the bridges' TCP address unless it may be meant for another controller."""
+    if not options.ovs_remote:
+        return
     addresses = sorted({address for address in options.bridges.values() if address.startswith("tcp:")})
     if len(addresses) > 1:
         LOG.warning("note: the bridges name %s, so choose one with --listen", " and ".join(addresses))
-    elif addresses:
+        addresses = []
+    for address in (APP_ADDRESS, *addresses):
         try:
-            return Listener(addresses[0], options)
+            yield Listener(address, options)
         except UserError as error:
             LOG.warning("note: %s, so its bridges are not served", error.message)
-    return None
 
 
 def call_in(options: Options, addresses: Collection[str]) -> None:

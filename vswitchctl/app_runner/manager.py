@@ -15,6 +15,7 @@ from vswitchctl.app_runner import addresses, app_errors, applied_bridges, cached
 from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
+from vswitchctl.app_runner.readiness import report_if_asked
 from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
 from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
@@ -63,6 +64,7 @@ def _run(manager: AppManager, options: Options) -> None:
         if address.startswith("tcp:"):
             LOG.warning("warning: %s", LOCAL_PORT_WARNING)
         LOG.info("waiting for the bridges that have the key 'controller: %s'", address)
+    report_if_asked(manager)
     gevent.joinall([hub.spawn(listener.serve, raise_error=True) for listener in listeners], raise_error=True)
 
 
@@ -74,7 +76,4 @@ def _listen(options: Options) -> list[Listener]:
         )
     if chosen := options.listen or tcp_address:
         return [Listener(chosen, options)]
-    listeners = [Listener(default_address(), options)]
-    if on_loopback := applied_bridges.listen_on_loopback(options):
-        listeners.append(on_loopback)
-    return listeners
+    return [Listener(default_address(), options), *applied_bridges.listen_for_daemon(options)]

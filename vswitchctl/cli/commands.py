@@ -61,6 +61,7 @@ SECTIONS: Final = {
         "ui": "ui",
         "events": "events",
         "ping": "ping",
+        "exec": "execute",
         "capture": "capture",
         "top": "top",
         "acls": "acl_counters",

@@ -283,6 +283,7 @@ WITHOUT_JSON = {
     "help": "it prints the text of --help",
     "convert": "--to says in which format it writes",
     "schema": "it prints JSON anyway",
+    "exec": "it prints what another command does",
     "lab exec": "it prints what another command does",
     "lab shell": "it is a shell",
     "app run": "it prints what the apps log, and does not end",

@@ -56,6 +56,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "ping h1 h2": "Print three round-trip times.",
         "ping --all": "Print a matrix of all pairs.",
     },
+    "exec": {"exec h1 iperf3 -c h2": "Measure the rate to a server in h2."},
     "capture": {
         "capture web1": "Print packets until you press Ctrl-C.",
         "capture web1 icmp --count 10": "Print ten ICMP packets.",

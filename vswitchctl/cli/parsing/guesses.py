@@ -104,10 +104,7 @@ ADVICE: Final = {
         ("undo", "revert", "rollout"),
         "to undo a change, use vswitchctl history NAME and then vswitchctl rollback NAME",
     ),
-    **dict.fromkeys(
-        ("exec", "shell"),
-        "to run a command, use 'ip netns exec' for a namespace, or 'vswitchctl lab exec' for a lab",
-    ),
+    "shell": "use 'vswitchctl exec NODE' for a namespace, or 'vswitchctl lab shell' for a host of a lab",
     **dict.fromkeys(("state", "output"), "to show objects, use: vswitchctl show NOUN [NAME]"),
     "move": "to migrate a VM, use: vswitchctl migrate VM --to HOST",
     "drain": "to migrate all VMs of a host, use: vswitchctl evacuate HOST",

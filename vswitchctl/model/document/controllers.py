@@ -13,6 +13,9 @@ OpenFlowVersion = Literal["OpenFlow10", "OpenFlow11", "OpenFlow12", "OpenFlow13"
 
 UNIX: Final = "unix:"
 
+APP_ADDRESS: Final = "unix:/run/vswitchctl/app.sock"
+"""What `controller: app` stands for. It is in no home, because a file must mean the same to every reader."""
+
 LINK_PATTERN: Final = "vswitchctl-*.controller"
 """The names of the sockets that lead to controllers, in the run directory of Open vSwitch."""
 
@@ -26,13 +29,15 @@ _SOCKET_PATH: Final = re.compile(r"(/[\w.@+-]+)+", re.ASCII)
 
 def controller_address(text: str) -> str:
     """Return an address in its normal form. Raise ValueError if it is invalid or unprotected."""
+    if text == "app":
+        return APP_ADDRESS
     if text.startswith(UNIX) and _SOCKET_PATH.fullmatch(text.removeprefix(UNIX)):
         return text
     try:
         server = parse_server_address(text)
     except ValueError:
         raise ValueError(
-            "write the controller as unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT"
+            "write the controller as app, unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT"
         ) from None
     if not server.private:
         raise ValueError(

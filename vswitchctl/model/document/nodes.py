@@ -112,7 +112,8 @@ class Bridge(Placed):
         since="0.10.0",
         description=(
             "The address of your own OpenFlow controller, as unix:/PATH, tcp:127.0.0.1:PORT or "
-            "ssl:ADDRESS:PORT. vswitchctl then installs no flows on the bridge. Only an administrator can "
+            "ssl:ADDRESS:PORT. The word 'app' stands for the socket of root's 'vswitchctl app run'. "
+            "vswitchctl then installs no flows on the bridge. Only an administrator can "
             "set this key. Default: none."
         ),
     )

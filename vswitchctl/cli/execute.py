@@ -1,0 +1,44 @@
+"""The `exec` command, which runs a program in a namespace."""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated
+
+import typer
+
+from vswitchctl.cli.common import context
+from vswitchctl.errors import UserError
+
+
+def register(app: typer.Typer) -> None:
+    app.command("exec", context_settings={"allow_interspersed_args": False})(execute)
+
+
+def execute(
+    ctx: typer.Context,
+    node: Annotated[str, typer.Argument(metavar="NODE", help="A namespace on this host.")],
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[COMMAND...]", help="The program and its arguments. Default: your shell."),
+    ] = None,
+    literal: Annotated[bool, typer.Option("--literal", help="Do not replace the names of nodes.")] = False,
+) -> None:
+    """Run a command in a namespace.
+
+    An argument that names a node of the same topology becomes that node's first IP address. The command keeps
+    your terminal, privileges and files, and you get its exit code.
+    """
+    from vswitchctl.api_client.local_namespace import find_namespace
+    from vswitchctl.drivers.namespace_exec import become
+
+    if command and command[0] == "--":
+        command = command[1:]
+    program, *arguments = command or [os.environ.get("SHELL") or "sh"]
+    if program.startswith("-"):
+        raise UserError(f"'{program}' is not a program", "put the options of 'exec' before the node")
+    with context.client(ctx) as client:
+        namespace = find_namespace(client, node)
+    if not literal:
+        arguments = [namespace.addresses.get(word, word) for word in arguments]
+    become(node, [program, *arguments])

@@ -1,0 +1,48 @@
+"""Start and end the processes of the Python client."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+from vswitchctl.runtime.time_scale import scaled
+
+
+class Children(ExitStack):
+    """Ends its processes with the block. A variable in the environment marks those that detach themselves."""
+
+    _mark = ""
+
+    def start(
+        self, module: list[str], env: Mapping[str, str] = os.environ, **options: Any
+    ) -> subprocess.Popen[str]:
+        """Run a Python module with its arguments. The options are those of Popen."""
+        if not self._mark:
+            self._mark = f"STARTED_BY_{secrets.token_hex(8)}"
+            self.callback(self._kill_detached)
+        options = {"stdin": subprocess.DEVNULL, "text": True, "env": {**env, self._mark: "1"}, **options}
+        process = subprocess.Popen([sys.executable, "-P", "-m", *module], start_new_session=True, **options)
+        self.enter_context(process)
+        self.callback(end_group, process)
+        return process
+
+    def _kill_detached(self) -> None:
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):  # The process has ended, or belongs to another user.
+                if self._mark.encode() in (process / "environ").read_bytes():
+                    os.kill(int(process.name), signal.SIGKILL)
+
+
+def end_group(process: subprocess.Popen[str]) -> None:
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        if process.poll() is None:
+            os.killpg(process.pid, number)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(scaled(5.0))
