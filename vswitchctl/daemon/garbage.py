@@ -19,7 +19,7 @@ from vswitchctl.runtime.worker import Worker
 GROWTH = 1.03
 """A full collection is due when the heap has grown by this factor since the last one.
 
-Counting objects would not suffice, because the small cycle of each HTTP connection holds the request's body.
+Counting objects would not suffice, because a small cycle can hold a large text, such as a request's body.
 """
 
 QUIET_SECONDS = 1.0

@@ -9,8 +9,10 @@ import asyncio
 import logging
 import os
 import time
+import weakref
 from collections.abc import Callable
 from enum import Enum, auto
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 
@@ -62,16 +64,20 @@ class BoundedProtocol(H11Protocol):
         super().connection_made(transport)
         peer: Peer = self.app_state["peer"]
         host = _read_common_name(transport.get_extra_info("peercert"))
+        # A reference cycle would keep the last request and its decoded body until a full collection.
+        abort = partial(self._abort, weakref.ref(self))
         self.app_state = {
             **self.app_state,
-            "peer": Peer(uid=peer.uid, address=peer.address, abort=self._abort, host=host),
+            "peer": Peer(uid=peer.uid, address=peer.address, abort=abort, host=host),
         }
         self._update_timer()
 
-    def _abort(self) -> None:
+    @staticmethod
+    def _abort(reference: weakref.ref[BoundedProtocol]) -> None:
+        protocol = reference()
         # A request can outlast its connection, and Python 3.11.2 fails to abort a TLS transport that is gone.
-        if not self._is_lost:
-            self.transport.abort()
+        if protocol is not None and not protocol._is_lost:
+            protocol.transport.abort()
 
     def data_received(self, data: bytes) -> None:
         self._bytes_in_step += len(data)
