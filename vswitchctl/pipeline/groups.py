@@ -16,6 +16,7 @@ from vswitchctl.pipeline.actions import encoded, resubmit, set_field
 from vswitchctl.pipeline.flow_kinds import HEAD
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD
+from vswitchctl.runtime.memo import function_cache
 
 _SELECT: Final = 1
 _BUCKET_HEADER_BYTES: Final = 8
@@ -74,6 +75,7 @@ def count_buckets(bucket_id: int) -> int:
     return min(bucket_id // _BUCKET_ID_BASE, _BUCKET_ID_BASE)
 
 
+@function_cache(maxsize=1 << 14)
 def _bucket(bucket_id: int, port: int) -> bytes:
     # Table flood passes a frame with an output port on, and its flows know the tables that plugins insert.
     actions = encoded(set_field(OUT_PORT.field, port), resubmit(FLOOD))
