@@ -228,7 +228,11 @@ class MemoryService(DeclaredService):
         self.inventory = self.planner = self.writer = self
         files = TopologyFiles(MemoryStore(self), Path(), Path())  # type: ignore[arg-type]
         self.files = Capability(
-            view=files.view, edit=files.edit, encrypt=lambda *_: None, with_undone=lambda plan, *_, **__: plan
+            view=files.view,
+            edit=files.edit,
+            encrypt=lambda *_: None,
+            with_undone=lambda plan, *_, **__: plan,
+            with_key_warning=lambda plan: plan,
         )
         self.history_service = HistoryService(MemoryStore(self))  # type: ignore[arg-type]
         self.acl_log = Capability(lines=self._lines, journal=self.journal)

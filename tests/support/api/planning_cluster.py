@@ -63,7 +63,10 @@ class PlanningHost:
         self.planner = Planner(lambda _: self.intent, self.loop, load_apps(), self._basis)
         self.inventory = SimpleNamespace(stored=lambda topology: find(self.intent, topology))
         self.store = SimpleNamespace(acceptances=dict)
-        self.files = SimpleNamespace(with_undone=lambda plan, *_, **__: plan)  # These hosts have no history.
+        # These hosts have neither a history nor a key.
+        self.files = SimpleNamespace(
+            with_undone=lambda plan, *_, **__: plan, with_key_warning=lambda plan: plan
+        )
         self._cluster = cluster
         self._app = FastAPI(routes=list(ROUTES))
         self._app.state.host = self._app.state.peers = self
