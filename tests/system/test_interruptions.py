@@ -236,6 +236,7 @@ ADDITIONS = {
     "routed-subnet": ([ROUTED_LAB, ("[front, back]", "[front, back, lab]")], "inbound outbound", ""),
     "second-interface": ([(LAB[0], LAB[1].replace("blue", "red")), SECOND_NIC], "inbound", "outbound"),
     "floating-ip-of-a-neighbour": ([("floating: {", "floating: {198.51.100.7: spare, ")], "", "neighbour"),
+    "route": ([("routes: [", "routes: [{to: 172.16.0.0/16, via: 198.51.100.99}, ")], "", "inbound outbound"),
     "unrelated-subnet": ([(LAB[0], LAB[1].replace("172.16", "172.17"))], "", ""),
 }
 

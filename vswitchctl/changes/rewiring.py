@@ -17,7 +17,10 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, EndpointNode, Interface, Namespace, Router, Topology, Uplink, Vm
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS, subnets
+from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.runtime.differences import only_keys
+from vswitchctl.topology.queries.routing import next_hop_network
 from vswitchctl.topology.similar_names import list_some
 
 _NO_TOPOLOGY: Final = Topology(name="none")
@@ -62,6 +65,10 @@ def _is_external(node: object) -> bool:
 
 def _changes_routes(old: Namespace, new: Namespace) -> bool:
     return (old.routes, old.default_route) != (new.routes, new.default_route)
+
+
+def _added_destinations(old: Router, new: Router) -> Ranges:
+    return subnets({route.to for route in new.routes} - {route.to for route in old.routes})
 
 
 class Rewiring:
@@ -247,8 +254,29 @@ class Rewiring:
         return (
             networks <= {*new.networks, *new.connects}
             and self.network_after(old.outside) in ("", new.outside)
-            and routes == {(route.to, route.via) for route in old.routes}
+            and routes >= {(route.to, route.via) for route in old.routes}
+            and not self._may_divert_untracked(old, _added_destinations(old, new))
         )
+
+    def _may_divert_untracked(self, router: Router, added: Ranges) -> bool:
+        """Check whether new routes overlap a subnet or a route whose connections do not pass through NAT."""
+        if not added:
+            return False
+        untracked = [subnets(network.subnets) for network in self.old.networks.values()]
+        for route in router.routes:
+            has_nat = router.nat and next_hop_network(self.old, router, route) == router.outside
+            untracked.append(subnets([route.to]) & (VERSIONS[6] if has_nat else EVERY_ADDRESS))
+        return bool(added & Ranges.union(untracked))
+
+    @cached_property
+    def diverted(self) -> Mapping[str, Ranges]:
+        """Return the destinations of each router's new routes, by the router's former name."""
+        diverted = {}
+        for name, router in self.old.routers.items():
+            successor = self.router_after(name)
+            if successor:
+                diverted[name] = _added_destinations(router, self.new.routers[successor])
+        return diverted
 
     @cached_property
     def _renamed_nodes(self) -> Mapping[str, str]:

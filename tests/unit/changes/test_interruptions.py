@@ -172,3 +172,17 @@ def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> Non
         f"changes and announces the MAC address of {first_eight} and 22 more on the LAN",
     ]
     assert len(list(interruption_lines(merged, verbose=True))) == 1 + len(merged)
+
+
+@pytest.mark.parametrize(("to", "is_doubtful"), [("203.0.113.0/24", True), ("192.0.2.0/24", False)])
+def test_a_new_route_puts_only_its_own_destinations_at_risk(to: str, is_doubtful: bool) -> None:
+    after = stored(SHOP.replace("routes: [", f"routes: [{{to: {to}, via: 198.51.100.99}}, "))
+    change = HostChange(stored(SHOP), after, SimpleNamespace(host="hv1"))
+    request = Ends("10.1.0.11", "203.0.113.5", 40000, 443)
+    entry = Connection("tcp", request, Ends("203.0.113.5", "10.1.0.11", 443, 40000), 1)
+    sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
+    connection = OpenConnection(entry, sockets, "web1:eth0", server="", router="edge")
+    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    assert bool(verdicts.doubtful) == is_doubtful
+    cuts = HOOKS.cuts(change)
+    assert cuts.are_possible and not cuts.interruptions

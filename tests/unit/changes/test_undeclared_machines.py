@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -33,10 +34,15 @@ MESSAGE = "may cut connections of undeclared machines behind a next hop in netwo
     ("old", "new", "messages"),
     [
         ("{to: 10.50.0.0/16, via: 192.168.7.2}, ", "", [MESSAGE]),
+        ("routes: [", "routes: [{to: 10.50.1.0/24, via: 192.168.7.3}, ", [MESSAGE]),
+        ("routes: [", "routes: [{to: 10.60.0.0/16, via: 192.168.7.3}, ", []),
         ("nat: 198.51.100.10", "nat: 198.51.100.11", [MESSAGE]),
         ("nodes:\n", "nodes:\n  br1: {kind: bridge}\n", []),
     ],
 )
 def test_a_change_of_their_route_or_their_nat_is_announced(old, new, messages):
-    change = HostChange(stored(SITE), stored(SITE.replace(old, new)), SimpleNamespace(host="hv1"))
+    before, after = (
+        replace(stored(text), zones={"routers/edge": 1}) for text in (SITE, SITE.replace(old, new))
+    )
+    change = HostChange(before, after, SimpleNamespace(host="hv1"))
     assert [entry.message for entry in HOOKS.cuts(change).interruptions] == messages

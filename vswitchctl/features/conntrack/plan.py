@@ -68,7 +68,7 @@ class _Risks:
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
         changes_paths = self.rewiring.disturbed or self.rewiring.rerouted or self.paths
-        loses_peers = self.abandoned or self.taken
+        loses_peers = self.abandoned or self.taken or any(self.rewiring.diverted.values())
         return bool(self.forgetful or self.changed_nat_routers or changes_paths or loses_peers)
 
 

@@ -107,7 +107,7 @@ class Verdicts:
         for connection in connections:
             if self._loses_end(connection) or self._loses_translation(connection):
                 self.cut.setdefault(connection.sockets, connection)
-            elif abandoned and _has_undeclared_end_in(connection, abandoned):
+            elif _has_undeclared_end_in(connection, abandoned) or self._is_diverted(connection):
                 self.doubtful[connection.sockets] = connection
         self._check_peers(self._remaining(connections), taken)
         self._check_rules(self._remaining(connections))
@@ -122,6 +122,12 @@ class Verdicts:
 
     def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
         return [connection for connection in connections if connection.sockets not in self.cut]
+
+    def _is_diverted(self, connection: OpenConnection) -> bool:
+        """Check whether a new route of the connection's NAT router attracts its requests or its replies."""
+        diverted = self._rewiring.diverted.get(connection.router, NOTHING)
+        ends = connection.entry.original
+        return parse_address(ends.source) in diverted or parse_address(ends.destination) in diverted
 
     def _loses_end(self, connection: OpenConnection) -> bool:
         sockets = connection.sockets
