@@ -97,6 +97,14 @@ def test_a_port_means_the_inner_one_for_an_endpoint_and_the_outer_one_for_an_add
     assert blamed(by_address[-1].begins) == [("remove", "port forward", "tcp 8080 of edge", "shop.yaml:21")]
 
 
+def test_the_own_lan_of_a_network_is_told_apart_from_the_outside_of_its_router():
+    with_lan = ("wan0, network: wan}", "wan0, trunk: {wan: 8, web: 9}}")
+    without_floating_ip = ("    floating: {198.51.100.11: web/web1}\n", "")
+    service = history_of(edited_text(with_lan), edited_text(with_lan, without_floating_ip), nics=[WEB1])
+    _, last = periods(service, "outside", "web1", 22)
+    assert last.scope == ("tcp 22 (IPv4) for a sender on the LAN of network web",)
+
+
 def test_a_narrowing_of_the_outside_begins_a_new_period():
     exposed = ("198.51.100.11: web/web1", "198.51.100.11: db")
     anyone = edited_text(exposed, (", from: {group: frontends}", ""))

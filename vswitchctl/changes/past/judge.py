@@ -18,6 +18,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reachability.addresses import VERSIONS, range_text
 from vswitchctl.reachability.boxes import Box
 from vswitchctl.reachability.outcome import Cause
+from vswitchctl.reachability.parties import Party
 from vswitchctl.reachability.questions import Answer, Question, Verdict, ask
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.ways import Way
@@ -105,9 +106,20 @@ def _describe_scope(question: Question, answer: Answer) -> Iterator[str]:
     """Yield words such as 'tcp 2222 from 192.0.2.0/24 to NAT address 198.51.100.10'."""
     services = defaultdict[str, Ranges](lambda: NOTHING)
     for course, boxes in answer.passing:
-        services[_describe_limits(question, course.way, boxes)] |= Ranges.union(box.services for box in boxes)
+        limits = _describe_limits(question, course.way, boxes)
+        limits += _name_lan(course.at_sender.party, "sender")
+        limits += _name_lan(course.at_receiver.party, "receiver")
+        services[limits] |= Ranges.union(box.services for box in boxes)
     for limits, some in services.items():
         yield describe_services(some, VERSIONS) + limits
+
+
+def _name_lan(party: Party, role: str) -> str:
+    """Say so if an undeclared system is on a network's own LAN, and not beyond the outside of a router."""
+    network = party.port.network
+    outsides = {router.outside for router in party.site.topology.routers.values()}
+    is_on_lan = party.port.is_uplink and network not in outsides
+    return f" for a {role} on the LAN of network {network}" if is_on_lan else ""
 
 
 def _describe_limits(question: Question, way: Way, boxes: Sequence[Box]) -> str:
