@@ -246,7 +246,8 @@ class _Plan:
                 code="address-taken",
                 message=f"{nic.description} does not get its address {' '.join(nic.addresses)} back, "
                 f"because {holder.description} has it now",
-                remedy="To free the address, undefine that VM before the restore",
+                remedy="If that NIC still needs the address, assign it after the restore with "
+                "'vswitchctl vm address'",
             )
         yield from self._name_warnings()
 

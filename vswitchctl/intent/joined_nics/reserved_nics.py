@@ -194,7 +194,10 @@ def plan_addresses(backup: Nics, current: Nics, topologies: Collection[str]) -> 
             loser = owners[address]
             if loser.key != holder.key and loser.key in wanted:
                 del wanted[loser.key]
-                lost.append((loser, holder))
+                # A host has one VM of each name, so this holder has replaced the absent NIC.
+                is_successor = (loser.vm, loser.host) == (holder.vm, holder.host)
+                if loser.key in existing or not is_successor:
+                    lost.append((loser, holder))
                 if loser.key in existing:
                     staying.append(existing[loser.key])
     renumbered = [
