@@ -22,6 +22,9 @@ from vswitchctl.cli.common.output import (
     warn_of_missing_hosts,
     yaml_instead_of_json,
 )
+from vswitchctl.cli.parsing.command_classes import Group, command_words
+from vswitchctl.cli.parsing.examples import EXAMPLES
+from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
 EXIT_INTERRUPTED = 130
@@ -145,7 +148,7 @@ def run(arguments: list[str]) -> int:
     except _CommandLineError as error:
         # Pydantic puts "Value error, " before the message of a validator.
         message = error.format_message().replace("Value error, ", "").rstrip(".")
-        return _handle_error(UserError(message, _help_hint(error)), state)
+        return _handle_error(UserError(message, _help_hint(error, arguments)), state)
     except VswitchctlError as error:
         return _handle_error(error, state)
     except BrokenPipeError:
@@ -186,9 +189,27 @@ def _handle_broken_pipe() -> int:
     return 1
 
 
-def _help_hint(error: Any) -> str:
+def _help_hint(error: Any, arguments: list[str]) -> str:
+    """Say how to do the task that a wrong command line names, or show the closest example of its command."""
+    from difflib import get_close_matches
+
     context = getattr(error, "ctx", None)
-    return f"see {context.command_path} --help" if context is not None else "see vswitchctl --help"
+    if context is None:
+        return "see vswitchctl --help"
+    command = command_words(context)
+    hint = f"see {context.command_path} --help"
+    is_group = isinstance(context.command, Group)
+    # `NOUN VERB` arrives as `show`. Any other command has its own task, so its words are names or slips.
+    is_guess = is_group or command.endswith(" set") or (command == "show" and "show" not in arguments)
+    advice = advise_on_task(arguments) if is_guess else ""
+    if advice or not command:
+        return advice or hint
+    if is_group:
+        return f"{hint}. The subcommands are: {', '.join(context.command.commands)}"
+    examples = [line for line in EXAMPLES.get(command.split()[0], ()) if line.startswith(command)]
+    closest = get_close_matches(" ".join(arguments), examples, n=2, cutoff=0)
+    quoted = " or ".join(f"`vswitchctl {line}`" for line in closest)
+    return f"{hint}. For example, use {quoted}" if closest else hint
 
 
 def _format_os_error(error: OSError) -> str:

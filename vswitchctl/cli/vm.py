@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -19,6 +20,7 @@ from vswitchctl.cli.common.output import (
     status_text,
 )
 from vswitchctl.cli.vm_address import choose_address
+from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.warning_kinds import group_by_kind, one_line
 
@@ -167,6 +169,11 @@ def networks(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
     print_table(NETWORK_COLUMNS, rows)
 
 
+def _refuse_name(mac: str, remedy: str) -> None:
+    if ":" not in mac:
+        raise UserError(f"'{mac}' is not the MAC address of a NIC", remedy)
+
+
 @vm_app.command("attach")
 def attach(
     ctx: typer.Context,
@@ -179,9 +186,10 @@ def attach(
     """Attach a NIC to a running VM. The NIC is connected to the bridge that its topology declares."""
     from pydantic import ValidationError
 
-    from vswitchctl.errors import UserError
     from vswitchctl.model.views.vms import NicRequest
 
+    virsh = ["virsh", "attach-interface", domain, "network", mac, "--model", model, "--persistent"]
+    _refuse_name(mac, f"to connect the VM to a network of that name, use: {shlex.join(virsh)}")
     try:
         request = NicRequest(mac=mac, model=model, config=config)
     except ValidationError as error:
@@ -204,6 +212,7 @@ def detach(
     json: JsonOption = False,
 ) -> None:
     """Detach a NIC from a running VM. The NIC disappears when the VM's operating system releases it."""
+    _refuse_name(mac, "find the NIC with 'vswitchctl vm list', and use: vswitchctl vm detach DOMAIN MAC")
     with context.client(ctx) as client:
         path = f"/vms/{quote_name(domain)}/nics/{quote_name(mac)}"
         client.send("DELETE", path, None, {"config": config})

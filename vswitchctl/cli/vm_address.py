@@ -19,14 +19,17 @@ from vswitchctl.errors import UserError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from vswitchctl.api_client.client import Client
+    from vswitchctl.model.topology import Topology
     from vswitchctl.model.views.plan import PlanView
     from vswitchctl.topology.address_change import AddressChoice
 
 VmArgument = Annotated[
     str,
     typer.Argument(
-        metavar="NETWORK/DOMAIN",
-        help="The network, and the VM's name in libvirt. Append ':MAC' to choose one of several NICs.",
+        metavar="DOMAIN|NETWORK/DOMAIN",
+        help="The VM's name in libvirt, after its network unless that is clear. Append ':MAC' to choose one "
+        "of several NICs.",
     ),
 ]
 AddressesArgument = Annotated[
@@ -54,9 +57,9 @@ def choose_address(
     The command changes the network's key 'addresses'. If another endpoint has the address automatically, it
     gets a new one, so the command asks for confirmation first.
     """
-    choice = _parse_choice(vm, addresses)
     with context.client(ctx) as client:
         _, stored = read_current(client, topology)
+        choice = _parse_choice(vm if "/" in vm else _with_network(client, stored.topology, vm), addresses)
         changed = choice.change_set(stored.topology).applied(stored.topology)
         document = stored.model_copy(update={"topology": changed})
         if dry_run:
@@ -65,6 +68,21 @@ def choose_address(
         if plan is not None and _takes_used_address(plan, choice):
             require_consent("Take the address from its present holder?", yes)
         finish(client, client.change_addresses(topology, choice), timeout if wait else None, json, plan)
+
+
+def _with_network(client: Client, topology: Topology, vm: str) -> str:
+    """Put the VM's only network before its name. A VM that does not exist may join any network."""
+    choices = set()
+    for nic in client.get_json("/interfaces", topology=topology.name):
+        if vm == nic["domain"]:
+            choices.add(f"{nic['network']}/{vm}")
+        elif nic["domain"] and vm in (nic["node"], nic["name"]):
+            choices.add(f"{nic['network']}/{nic['domain']}:{nic['mac']}")
+    choices = choices or {f"{name}/{vm}" for name, network in topology.networks.items() if network.libvirt}
+    if len(choices) != 1:
+        names = " or ".join(sorted(choices)) or "NETWORK/DOMAIN"
+        raise UserError(f"the network of VM '{vm}' is not clear", f"write {names}")
+    return choices.pop()
 
 
 def _parse_choice(vm: str, addresses: Sequence[str]) -> AddressChoice:
@@ -79,7 +97,7 @@ def _parse_choice(vm: str, addresses: Sequence[str]) -> AddressChoice:
         raise UserError(f"'{vm}' does not name a network and a VM", "write NETWORK/DOMAIN, such as web/web1")
     is_removal = len(addresses) == 1 and is_auto(addresses[0])
     try:
-        TypeAdapter(EntryName).validate_python(entry)
+        entry = TypeAdapter(EntryName).validate_python(entry)
         chosen = () if is_removal else TypeAdapter(AssignedAddresses).validate_python(addresses)
     except ValidationError as error:
         raise UserError(error.errors()[0]["msg"].removeprefix("Value error, ")) from error

@@ -214,3 +214,38 @@ def test_a_dry_run_of_an_acl_changes_nothing(cli: CommandLine, api: Served) -> N
 def test_a_list_of_names_that_is_cut_off_says_so() -> None:
     names = [f"web{number}:eth0" for number in range(12)]
     assert suggest_name("zzz", names, "the endpoints are").endswith("web7:eth0 and 4 more")
+
+
+@pytest.mark.parametrize(
+    ("typed", "named"),
+    [
+        ("vm attach c1 vms", "virsh attach-interface c1 network vms"),
+        ("vm detach c1 vms", "vm detach DOMAIN MAC"),
+        ("vm forward vm1 8080:80", "forwards: ["),
+        ("nat add --port-forward 8080:vm1:80", "forwards: ["),
+        ("nat forward 8080 vm1:80", "forwards: ["),
+        ("floating-ip add vm1", "floating: {"),
+        ("vm limit vm1 10mbit", "max_rate"),
+        ("node set vm1 --rate 10mbit", "max_rate"),
+        ("link set a b --delay 5ms", "emulate: {"),
+        ("network set vms --mtu=9000", "mtu: BYTES"),
+        ("vm set-ip vm1 10.1.0.5", "vm address VM ADDRESS"),
+        ("acl block vm1 vm2", "acl add ACL"),
+        ("acl add --from vm1 --to vm2 --tcp 22 --action drop", "--action deny"),
+        ("trace vm1 vm2 --port 5432", "--tcp 5432"),
+        ("migrate vm1 hv2", "--to hv2"),
+        ("network create public --nat", "under 'networks'"),
+        ("vm status vm1", "vswitchctl status VM"),
+    ],
+)
+def test_a_guess_at_a_task_says_how_it_is_done(cli: CommandLine, typed: str, named: str) -> None:
+    result = cli.run(*typed.split())
+    assert result.code == 1 and named in result.err
+
+
+def test_a_fixed_address_needs_the_network_only_if_there_is_a_choice(cli: CommandLine) -> None:
+    text = "name: t\nnodes: {br0: {kind: bridge}}\nnetworks:\n  a: {subnets: 10.1.0.0/24, libvirt: true}\n"
+    cli.run("apply", "--yes", cli.write("t.yaml", text))
+    assert "~ network a: addresses" in cli.run("vm", "address", "vm1", "10.1.0.50", "--dry-run").out
+    cli.run("apply", "--yes", cli.write("t.yaml", text + "  b: {subnets: 10.2.0.0/24, libvirt: true}\n"))
+    assert "write a/vm1 or b/vm1" in cli.run("vm", "address", "vm1", "10.1.0.50").err

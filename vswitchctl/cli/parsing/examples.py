@@ -60,6 +60,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "capture": {
         "capture web1": "Print packets until you press Ctrl-C.",
         "capture web1 icmp --count 10": "Print ten ICMP packets.",
+        "capture web1 'port 80'": "Print the packets of one port.",
         "capture web1 -w web1.pcap": "Write a file for Wireshark.",
     },
     "verify": {
@@ -87,12 +88,18 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "acl": {
         "acl list": "List the rules of all ACLs.",
         "acl add db --from web --tcp 5432": "Allow a connection in the ACL db.",
+        "acl add db --from web1 --tcp 22 --action deny": "Block a connection.",
         "acl set site web web.yaml": "Replace the ACL web.",
     },
     "link": {
         "link down leaf1 spine1": "Rehearse the failure of a link.",
         "link up leaf1 spine1": "End the rehearsal.",
     },
+    "vm": {"vm list": "List the VMs.", "vm address web1 10.1.0.50": "Give the VM web1 a fixed address."},
+    "flows": {"flows --port web1": "List the flows of the VM web1."},
+    "top": {"top --by port": "Show the traffic of each VM and other port."},
+    "events": {"events --since 1h": "List the events of the last hour."},
+    "db": {"db backup site.db": "Save all topologies and tokens."},
     "migrate": {"migrate web1 --to hv2": "Migrate the VM web1 to the host hv2."},
     "cluster": {
         "cluster init": "Create a cluster on the first host.",

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import UserError
 
 LIST_VERBS: Final = ("list", "ls")
@@ -64,6 +65,15 @@ _LIST_ONLY_GROUPS: Final = ("lab", "cluster", "db", "pki")
 """The groups in which `show` and its synonyms mean the same as `list`."""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
+_NEW_NETWORK: Final = (
+    "add 'NAME: {subnets: 10.2.0.0/24, dhcp: true, libvirt: true}' under 'networks' in the topology file, "
+    "and then use: vswitchctl apply FILE"
+)
+_OTHER_NETWORK: Final = (
+    "To change its network, use 'vswitchctl vm detach VM MAC --config', and then: virsh attach-interface VM "
+    "network NETWORK --model virtio --persistent"
+)
+REMOVE_RULE: Final = f"'vswitchctl acl remove NAME' deletes a whole ACL. To delete one rule, {_EDIT_FILE}"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
 _VIRSH: Final = "use virsh or virt-install to manage the VMs themselves"
 _LOGS: Final = (
@@ -142,7 +152,15 @@ def _build_subcommand_advice() -> dict[tuple[str, str], str]:
     add("lab", (*CREATE_VERBS, "start", "deploy"), "to start a lab, use: vswitchctl lab up FILE")
     add("lab", (*DELETE_VERBS, "stop"), "to delete a lab, use: vswitchctl lab down NAME")
     add("vm", (*CREATE_VERBS, *DELETE_VERBS, "start", "stop", "launch", "console"), _VIRSH)
-    add("vm", ("move", "migrate"), ADVICE["move"])
+    add("vm", ("migrate",), ADVICE["move"])
+    add("network", ("create", "add", "new"), _NEW_NETWORK)
+    add("acl", DELETE_VERBS, REMOVE_RULE, existing=("remove",))
+    add("vm", ("move", "set-network"), f"{ADVICE['move']}. {_OTHER_NETWORK}")
+    add("link", (*CREATE_VERBS, *DELETE_VERBS), _EDIT_FILE)
+    add("cluster", ("add",), advice["host", "add"])
+    add("host", ("maintenance", "reboot"), ADVICE["maintenance"])
+    for verb in ("status", "trace", "ping", "capture", "conns"):
+        add("vm", (verb,), f"use: vswitchctl {verb} VM ...")
     add("host", ("drain", "evacuate"), ADVICE["drain"])
     return advice
 
@@ -168,10 +186,19 @@ def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
     if first in SYNONYMS:
         return [SYNONYMS[first], *rest]
     if first in ADVICE:
-        raise UserError(f"there is no command '{first}'", ADVICE[first])
+        raise _refusal([first], rest, ADVICE[first])
     from vswitchctl.cli.show.nouns import NOUNS
 
     return _translate_noun(first, NOUNS[first], rest, commands) if first in NOUNS else arguments
+
+
+def _refusal(command: list[str], rest: list[str], advice: str) -> UserError:
+    """Refuse a command. After a verb such as `add`, the other words say more about the task."""
+    if command[-1] in CREATE_VERBS:
+        # The arguments of `network create public --nat` only describe the new object.
+        is_clear = len(command) > 1 and command[-1] in ("create", "new")
+        advice = advise_on_task(command if is_clear else [*command, *rest]) or advice
+    return UserError(f"there is no command '{' '.join(command)}'", advice)
 
 
 def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collection[str]) -> list[str]:
@@ -190,7 +217,7 @@ def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collectio
         advice = _DESTROY
     else:
         advice = SUBCOMMAND_ADVICE.get((plural.removesuffix("s"), verb), _EDIT_FILE)
-    raise UserError(f"there is no command '{noun} {verb}'", advice)
+    raise _refusal([noun, verb], rest, advice)
 
 
 def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
@@ -200,7 +227,7 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
     if verb == "help":
         return ["help", group, *rest]
     if (group, verb) in SUBCOMMAND_ADVICE:
-        raise UserError(f"there is no command '{group} {verb}'", SUBCOMMAND_ADVICE[group, verb])
+        raise _refusal([group, verb], rest, SUBCOMMAND_ADVICE[group, verb])
     if listing is None or verb not in READ_VERBS:
         return [group, *arguments]
     if verb in LIST_VERBS or group in _LIST_ONLY_GROUPS:

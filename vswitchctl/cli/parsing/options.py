@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.cli.parsing.guesses import REMOVE_RULE
 from vswitchctl.errors import UserError
 
 FORMAT_OPTIONS: Final = ("-o", "--output", "--format")
@@ -31,6 +32,8 @@ OVERRIDABLE_OPTIONS: Final = ("wait", "timeout", "limit", "interval", "window", 
 """These options select no objects, so a later value may override the one in a shell alias or a script."""
 
 OPTION_ADVICE: Final = {
+    ("remove", "--rule"): REMOVE_RULE,
+    ("remove", "--position"): REMOVE_RULE,
     ("apply", "--dry-run"): "to see what would change, use: vswitchctl plan FILE",
     ("apply", "-auto-approve"): "to apply without confirmation, add --yes",
     ("apply", "--auto-approve"): "to apply without confirmation, add --yes",

@@ -21,7 +21,7 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "groups": ("group",),
     "portgroups": ("portgroup", "port-groups", "port-group"),
     "qos": (),
-    "nat": ("nats",),
+    "nat": ("nats", "forwards", "port-forwards", "floating-ips"),
     "routes": ("route",),
     "addresses": ("address", "ips", "ip"),
     "leases": ("lease", "dhcp"),

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
 from vswitchctl.errors import NotFound, UserError
 
@@ -36,7 +37,7 @@ def unknown_noun(word: str, name: str | None) -> UserError:
         remedy = f"give the kind of object first: vswitchctl show {name} {word}"
     else:
         similar = similar_noun(word)
-        remedy = f"did you mean '{similar}'?" if similar else ALL_NOUNS
+        remedy = f"did you mean '{similar}'?" if similar else advise_on_task([word]) or ALL_NOUNS
     return UserError(f"'{word}' is not a kind of object that 'vswitchctl show' can list", remedy)
 
 
@@ -45,7 +46,7 @@ def unknown_word(word: str, names: Sequence[str]) -> NotFound:
     from vswitchctl.topology.similar_names import nearest
 
     similar = nearest(word, [*NOUNS, *names], cutoff=MIN_SIMILARITY) or nearest(word, names)
-    remedy = f"did you mean '{similar}'?" if similar else ALL_NOUNS
+    remedy = f"did you mean '{similar}'?" if similar else advise_on_task([word]) or ALL_NOUNS
     return NotFound(f"'{word}' is neither a kind of object nor the name of an object", remedy)
 
 
