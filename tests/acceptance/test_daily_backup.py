@@ -41,7 +41,7 @@ def test_the_backup_of_the_timer_restores_a_lost_host(hosts: Hosts) -> None:
     assert "daily backup" not in status(host)
 
     host.run(f"mount -t tmpfs -o size=1m tmpfs {DAILY_BACKUPS}; systemctl start --no-block vswitchctl-backup")
-    until(lambda: "Needs attention: daily backup" in status(host), "status reports the full disk")
+    until(lambda: "Warning: daily backup" in status(host), "status reports the full disk")
     until(lambda: "auto-restart" in host.run("systemctl show -P SubState vswitchctl-backup"), "a retry waits")
 
     # The daemon reads the journal within the limits of its unit, and the command reads it without the daemon.

@@ -173,6 +173,7 @@ def test_a_verification_is_of_every_host(healed: Lab) -> None:
 
     said = verify(0)
     assert "the flows match the topology" in said and "not proven" not in said and "cannot prove" not in said
+    assert "not traced" not in said
     assert "tenant isolation holds: no packet of tenant red reaches tenant blue" in said
     healed.run("hv2", "ovs-ofctl", "add-flow", "br-2", "table=0,priority=65535,icmp,actions=drop")
     try:

@@ -199,7 +199,7 @@ def test_what_is_not_known_of_it_is_said(home: Home) -> None:
     done = home.call("verify", "net")
     assert (done.returncode, done.stderr) == (0, "")
     reason = f"cannot trace packets on remote switch ssl:{AWAY}:{DATABASE}"
-    assert f"not proven: 1 packet: {reason}, because it has no vswitchctl daemon" in done.stdout
+    assert f"not traced: 1 packet: {reason}, because it has no vswitchctl daemon" in done.stdout
     impact = home.json("plan", str(home.file), "--impact")["impact"]
     assert {"br-1", "tor1"} <= {bridge["bridge"] for bridge in impact["bridges"]}
 

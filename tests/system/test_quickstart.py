@@ -85,10 +85,11 @@ def test_verify_fails_where_the_file_contradicts_itself_and_where_a_wire_is_cut(
     assert "`expect` says that the two endpoints exchange no traffic" in done.stderr
     file.write_text(text)
     stack.apply(file)
-    stack.cli("verify", "two-tenants", "--probe")
+    assert " blocked as intended, 0 lost" in stack.cli("verify", "two-tenants", "--probe")
     stack.ofctl("add-flow", "br-c", "table=0,priority=65535,icmp,nw_src=10.2.0.11,actions=drop")
     done = stack.call("verify", "two-tenants", "--from", "red-db", "--probe")
     assert done.returncode == 1
+    assert " blocked as intended, " in done.stdout and ", 0 lost" not in done.stdout
     line = f"{expected} (nothing blocks the packet); "
     assert f"{line}no endpoint replies" in done.stderr
     assert (

@@ -47,7 +47,10 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     start_paused(host, stack, "app1", APP1, portgroup="app")
     assert "matches no VM" not in stack.cli("plan", str(file))
     assert incoming_paths(stack) == {("198.51.100.10", f"web1:{WEB1}"), ("198.51.100.11", f"web1:{WEB1}")}
-    assert f"web1:{WEB1}" in stack.cli("trace", "client", "198.51.100.11")
+    said = stack.cli("trace", "client", "198.51.100.11")
+    assert " web1 " in said and f"web1:{WEB1}" not in said
+    for line in ("conns web1", "flows --port web1", "status web1", "show web1", "verify shop --from web1"):
+        assert f" web1:{WEB1}" not in stack.cli(*line.split()), line
     groups = stack.json("verify", "shop", "--from", "web/web1", "--to", "db", "--probe")["groups"]
     assert {end for group in groups for end in group["members"]} == {f"web1:{WEB1}", "db:eth0"}
     for source, allowed_port, blocked_port in (("web1", "5432", "6379"), ("app1", "6379", "5432")):
@@ -56,7 +59,7 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
 
     file.write_text(edited_text(("[web/web1]", "[web/ap1]")))
     plan = stack.cli("plan", str(file), code=2)
-    assert f"lost   tcp 5432: web1:{WEB1} → db:eth0" in plan
+    assert "lost   tcp 5432: web1 → db:eth0" in plan
     assert f"web/ap1 matches no VM yet ({file}:9); did you mean 'web/app1'?" in plan
     for name in ("web1", "app1"):
         host.virsh("destroy", name)

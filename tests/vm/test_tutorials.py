@@ -32,7 +32,7 @@ INSTALLATION_COMMANDS = ("scripts/setup", "apt-get install")
 VARYING_VALUES = re.compile(
     r"""
     [\d./]+\ ?(ms|s|milliseconds)\b  # durations
-    | \d+\ (change|connection)s?\b   # counts that depend on the datapath or on timing
+    | \d+\ connections?\b            # counts that depend on the datapath or on timing
     | (?<=core-\d-\d)\ +[1-3]\d\d\b  # about a quarter of 1,000 packets
     """,
     re.VERBOSE,

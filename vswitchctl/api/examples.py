@@ -307,6 +307,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         id="Zk3v9QpX1sLr7TbW0yHn5cJd2mAe8uGo", endpoint="web/web1:eth0", hosts=("hv1",),
         pcap="1MOyoQIABAAAAAAAAAAAAAAABAABAAAA",
     ),
+    objects.ShortNameView(topology="shop", name="db1:52:54:00:aa:00:01", node="db1"),
     objects.PortGroupView(
         topology="web", name="red-web/servers", entity="networks/red-web/servers", source="web.yaml:5",
         tenant="red", network="red-web", policy=PortGroup(acls=("web",)),

@@ -80,6 +80,7 @@ VISIBLE: Final[dict[type, str]] = {
     objects.PortGroupView: "tenant network policy interfaces",
     objects.RouteView: "kind to via",
     objects.RouterEntry: "topology router entity number tenant source description",
+    objects.ShortNameView: "topology name node",
     objects.SubnetView: "topology network entity tenant subnet ranges dhcp size used reserved free source",
     trace.EqualPath: "bridges verdict links",
     trace.FaultView: "topology entity kind name",

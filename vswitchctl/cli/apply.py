@@ -26,7 +26,7 @@ from vswitchctl.cli.common.output import (
     print_text,
 )
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.cli.plan import VerboseOption, flow_total, show_plan
+from vswitchctl.cli.plan import VerboseOption, show_plan
 from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.runtime.plurals import counted
@@ -159,7 +159,7 @@ def finish(
     if json:
         _print_operation(latest, plan)
     elif latest.state == "done":
-        print_text(_format_success(latest, plan))
+        print_text(_format_success(latest))
     elif latest.state == "running":
         print_text(
             f"{latest.topology}: the {latest.kind} operation has started (operation ID: {latest.id}); to see "
@@ -187,21 +187,14 @@ def _print_operation(operation: OperationView, plan: PlanView | None) -> None:
     print_json({**to_jsonable_python(operation), "interruptions": to_jsonable_python(interruptions)})
 
 
-def _format_success(operation: OperationView, plan: PlanView | None) -> str:
-    """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
-
-    The daemon counts only its own host's changes, so the total for several hosts is taken from `plan`.
-    """
-    changes = counted(operation.total, "change")
+def _format_success(operation: OperationView) -> str:
+    """Return a success message such as 'web: in sync (generation 3, on 2 hosts, 0.4 s)'."""
     absent = [progress.host for progress in operation.hosts if progress.absent]
-    if operation.hosts and plan is not None:
-        # `operation.hosts` lists only the other hosts.
-        hosts = counted(len(operation.hosts) + 1 - len(absent), "host")
-        changes = f"{counted(len(plan.changes) + flow_total(plan), 'change')} on {hosts}"
-    elif operation.hosts:
-        changes = f"the host that received the request made {changes}"
+    # `operation.hosts` lists only the other hosts.
+    hosts = counted(len(operation.hosts) + 1 - len(absent), "host")
+    where = f", on {hosts}" if operation.hosts else ""
     state = "destroyed" if operation.kind == "destroy" else "in sync"
-    details = ", ".join((f"generation {operation.generation}", changes, f"{operation.seconds:.1f} s"))
+    details = f"generation {operation.generation}{where}, {operation.seconds:.1f} s"
     message = f"{operation.topology}: {state} ({details})"
     return f"{message}, except that {describe_absence(absent)}" if absent else message
 

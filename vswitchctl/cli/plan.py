@@ -182,7 +182,8 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     if view.absent_hosts:
         yield _unstyled_line(f"Not in the plan: {describe_absence(view.absent_hosts)}")
     yield from _warning_lines(view, document, verbose)
-    yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
+    actions = [change.action for change in declared.changes if not change.generated]
+    yield [(f"Plan: {action_counts(actions)}", "")]
 
 
 def _unstyled_line(text: str) -> Line:

@@ -11,7 +11,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from vswitchctl.cli.traffic_summary import group_by_destination, name_destination, summary_text
+from vswitchctl.cli.traffic_summary import (
+    describe_narrow_loss,
+    group_by_destination,
+    name_destination,
+    summary_text,
+)
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -50,8 +55,9 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
     """Yield one line of output for each planned change.
 
     Without `verbose`, each category (such as added namespaces) is limited to MAX_LINES, so that all
-    categories stay visible.
+    categories stay visible, and the generated parts of a router are left out.
     """
+    changes = [change for change in changes if verbose or not change.generated]
     totals = Counter((change.kind, change.action) for change in changes)
     seen = Counter[tuple[str, str]]()
     for change in changes:
@@ -195,6 +201,9 @@ def _section_texts(section: _TrafficSection, *, verbose: bool) -> list[str]:
         groups = [[change] for change in section.changes]
     else:
         groups = group_by_destination(section.changes)
+        narrow_loss = describe_narrow_loss(section.changes)
+        if narrow_loss and len(groups) > 1:
+            return [narrow_loss]
     texts = [_group_text(group) for group in groups]
     omitted = len(texts) - FEW_LINES
     # The note on omitted lines takes a line itself, so it must replace at least two.

@@ -148,9 +148,9 @@ def _closing_lines(view: StatusView, verbose: bool = False) -> Iterator[str]:
         yield f"In maintenance: {host.reason}."
     yield from _unconfirmed_lines(view)
     for line in status_warnings(view, verbose=verbose):
-        yield f"Needs attention: {line}"
+        yield f"Warning: {line}"
     if view.warnings:
-        yield "To list or accept the warnings, see: vswitchctl warning --help"
+        yield "A warning is not a fault. To list or accept the warnings, see: vswitchctl warning --help"
     if verbose:
         yield from accepted_lines(view)
     count = len(view.problems)

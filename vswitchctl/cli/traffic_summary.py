@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import TrafficChange
 
 MAX_ITEMS: Final = 5
+MAX_NARROW: Final = 2
 
 
 def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
@@ -58,15 +59,34 @@ def _name_source(change: TrafficChange) -> str:
     return change.source if network == "outside" else f"network {network}"
 
 
-def _name_limit(changes: Sequence[TrafficChange]) -> str:
-    """Return the addresses to which losses are limited, or '' unless each of them has such a limit."""
-    limits = [_limits(change) for change in changes]
-    if not all(limits):
+def describe_narrow_loss(changes: Sequence[TrafficChange]) -> str:
+    """Return one text for losses that all concern the same few addresses or endpoints, or else ''."""
+    limits = _shared_limits(changes)
+    if not 0 < len(limits) <= MAX_NARROW:
         return ""
-    # One side of each loss is enough, so choose the side that most losses share.
-    counts = Counter(chain.from_iterable(limits))
-    shared = [max(sides, key=lambda addresses: counts[addresses]) for sides in limits]
-    return f", but only from or to {_join(shared, '; ')}"
+    is_any = any(change.all_traffic for change in changes)
+    traffic = "traffic" if is_any else _join(map(_name_traffic, changes), "; ")
+    return f"only {traffic} from or to {'; '.join(limits)}"
+
+
+def _name_limit(changes: Sequence[TrafficChange]) -> str:
+    limits = _shared_limits(changes)
+    return f", but only from or to {_join(limits, '; ')}" if limits else ""
+
+
+def _shared_limits(changes: Sequence[TrafficChange]) -> list[str]:
+    """Return the addresses and endpoints to which losses are limited, if each of them has such a limit."""
+    counts = Counter(chain.from_iterable(map(_limits, changes)))
+    shared = []
+    for change in changes:
+        if _limits(change):
+            # One side of each loss is enough, so choose the side that most losses share.
+            shared.append(max(_limits(change), key=lambda addresses: counts[addresses]))
+        elif change.involved and not change.gained:
+            shared += change.involved
+        else:
+            return []
+    return list(dict.fromkeys(shared))
 
 
 def _name_traffic(change: TrafficChange) -> str:

@@ -67,6 +67,7 @@ def probe_differences(
     view = ProbeView(
         asked=len(targets_by_probe) - len(replies.unasked),
         answered=len(replies.answered),
+        blocked=len(targets_by_probe.keys() - {*expected, *replies.answered, *replies.unasked}),
         sample=sample.words,
         unasked=_explain_skipped_probes(topology, replies, remote=elsewhere - external, external=external),
     )

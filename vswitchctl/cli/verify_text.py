@@ -35,6 +35,11 @@ UNDECIDED = "?"
 DIFFERS = "✗"
 SELF = ""
 
+LEGEND = (
+    f"row to column: {ALL} all allowed, {SOME} some allowed, {NONE} blocked as intended, "
+    f"{UNDECIDED} undecided, {DIFFERS} faulty"
+)
+
 MAX_COLUMNS = 16
 """The maximum number of columns in a reachability matrix, chosen to fit an 80-column terminal.
 
@@ -59,6 +64,8 @@ class Axis(NamedTuple):
 def print_view(view: VerifyView) -> None:
     for tenant in dict.fromkeys(group.tenant for group in view.groups):
         _print_tenant(view, tenant)
+    if view.groups:
+        print_text(LEGEND)
     _print_lines(_blocked_traffic_lines(view))
     _print_lines(path.text for path in view.outside)
     for line in isolation_lines(view.isolation):
@@ -67,7 +74,7 @@ def print_view(view: VerifyView) -> None:
         print_text(assertion_line(assertion))
     _print_lines(f"not proven: {unknown.reason}. {unknown.remedy}" for unknown in view.unknowns)
     for line in view.proof.unproven:
-        print_text(f"not proven: {line}")
+        print_text(f"not traced: {line}")
     _print_lines(
         (f"warning: {fault.reason}. This fault does not block traffic between the tested endpoints.")
         for fault in view.other_faults
@@ -393,11 +400,12 @@ def protections_line(protections: ProtectionsView) -> str:
 
 def probe_summary(probe: ProbeView) -> str:
     sample = f" ({probe.sample})" if probe.sample else ""
-    return f"probe packets sent: {probe.asked}, replies received: {probe.answered}{sample}"
+    lost = probe.asked - probe.answered - probe.blocked
+    outcomes = f"{probe.answered} answered, {probe.blocked} blocked as intended, {lost} lost"
+    return f"{counted(probe.asked, 'probe')}: {outcomes}{sample}"
 
 
 def summary(view: VerifyView) -> str:
-    pairs = sum(cell.pairs for cell in view.cells)
     reach = sum(cell.pairs for cell in view.cells if any(cell.reaches))
     proof = view.proof
     # `proof.asked` counts the tested packets, and `proof.of` counts the possible ones.
@@ -407,7 +415,7 @@ def summary(view: VerifyView) -> str:
     elif proof.asked != 1:
         packets = f"all {packets}"
     traces = counted(proof.traces, "trace") + (f" ({proof.sample})" if proof.sample else "")
-    reachable = f"reachable endpoint pairs (within a tenant or through a router): {reach} of {pairs}"
+    reachable = f"the topology allows traffic for {counted(reach, 'pair')} of endpoints"
     checked = f"checked {packets} with {traces}"
     return f"{reachable}; {checked}: {_overall_verdict(view)}"
 

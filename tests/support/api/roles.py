@@ -133,6 +133,7 @@ TABLE = {
     "GET /groups": Ask("/groups", V, tenant=200),
     "GET /nodes": Ask("/nodes", V, tenant=200),
     "GET /interfaces": Ask("/interfaces", V, tenant=200),
+    "GET /interfaces:short-names": Ask("/interfaces:short-names", V, tenant=200),
     "GET /portgroups": Ask("/portgroups", V, tenant=200),
     "GET /acls:summary": Ask("/acls:summary", V, tenant=200),
     "GET /routes": Ask("/routes", V, tenant=200),

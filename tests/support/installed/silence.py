@@ -11,7 +11,7 @@ from tests.support.installed.host import Host
 from tests.support.installed.site import Site
 
 CHECKED_COMMAND = re.compile(r"vswitchctl (plan|apply|status|vm list|doctor)\b")
-WARNING = re.compile(r"^(warning\b|Needs attention:|\S+: warning:|\S+ is in-sync:).*", re.MULTILINE)
+WARNING = re.compile(r"^(warning\b|Warning:|\S+: warning:|\S+ is in-sync:).*", re.MULTILINE)
 
 # The file is exported, because a host that was installed again no longer has it.
 EVERYDAY_COMMANDS = """

@@ -55,6 +55,7 @@ OPERATIONS = {
     "get_router": "GET /topologies/{topology}/routers/{name}",
     "list_nodes": "GET /nodes",
     "list_interfaces": "GET /interfaces",
+    "list_short_names": "GET /interfaces:short-names",
     "list_portgroups": "GET /portgroups",
     "list_acl_summaries": "GET /acls:summary",
     "list_routes": "GET /routes",

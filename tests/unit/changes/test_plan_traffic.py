@@ -12,7 +12,7 @@ from vswitchctl.changes.declared.view import declared_plan, with_declared_plan
 from vswitchctl.changes.traffic import summary
 from vswitchctl.changes.traffic.words import describe_services
 from vswitchctl.cli.impact_text import impact_lines
-from vswitchctl.cli.plan_text import traffic_lines
+from vswitchctl.cli.plan_text import change_lines, traffic_lines, without_styles
 from vswitchctl.cli.traffic_summary import summary_text
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView, PlanView
@@ -409,10 +409,7 @@ def test_a_summary_of_losses_keeps_the_addresses_that_limit_them() -> None:
     old = replaced(old, ("    forwards:", "    floating: {198.51.100.11: try-web}\n    forwards:"))
     added = "\nnetworks:\n  new: {tenant: shop, subnets: 10.99.0.0/24, gateway: 10.99.0.1}\n"
     new = replaced(old, ("\nnetworks:\n", added), ("networks: [web, db]", "networks: [web, db, new]"))
-    summaries = [line for line in plain_lines(old, new) if line.startswith("lost   up to")]
-    assert summaries
-    for line in summaries:
-        assert line.endswith(", but only from or to 10.99.0.0/24")
+    assert plain_lines(old, new)[1:-1] == ["lost   only traffic from or to 10.99.0.0/24"]
     removal = plain_lines(old, "name: web-shop")
     assert not any("but only" in line and "possibly" in line for line in removal)
     unlimited = [line for line in removal if "but only" not in line]
@@ -485,3 +482,26 @@ def test_the_loss_of_a_path_that_the_outside_may_relay_is_not_certain() -> None:
     assert [line for line in plain_lines(TWO_EXITS, new) if "→ web1" in line] == [
         "lost   all traffic: lab1:eth0 → web1:eth0, NAT address 203.0.113.9, not certain"
     ]
+
+
+@pytest.mark.parametrize("names", ["x", "xy", "xyz"])
+def test_a_summary_of_losses_names_the_removed_endpoints(names: str) -> None:
+    new = (TOPOLOGIES / "web-shop.yaml").read_text()
+    old = new
+    for number, name in enumerate(names, 5):
+        nic = f"{{eth0: {{network: web, ip: 10.1.0.{number}/24}}}}"
+        node = f"{name}: {{kind: namespace, tenant: shop, bridge: br-kvm1, interfaces: {nic}}}"
+        old = replaced(old, ("\nnodes:\n", f"\nnodes:\n  {node}\n"))
+    summaries = [line for line in plain_lines(old, new) if "up to" in line or "only" in line]
+    assert summaries
+    for line in summaries:
+        assert line.endswith(" from or to " + "; ".join(f"{name}:eth0" for name in names))
+
+
+def test_the_generated_parts_of_a_router_fold_into_it() -> None:
+    closed = stored(replaced(TENANTS, ("[rn], through_host: true", "[rn]")))
+    for old, new in ((closed, stored(TENANTS)), (stored(TENANTS), closed)):
+        changes = declared_plan(old, new).changes
+        (line,) = change_lines(changes, verbose=False)
+        assert without_styles(line).startswith("~ router rr {through_host")
+        assert len(list(change_lines(changes, verbose=True))) == 5

@@ -113,7 +113,7 @@ def test_plan_lists_flows_where_asked(cli: CommandLine) -> None:
 def test_apply_waits_until_in_sync(cli: CommandLine, api: Served) -> None:
     result = cli.run("apply", "--yes", cli.write_topology())
     assert (result.code, result.err) == (0, "")
-    assert result.out.splitlines()[-1].startswith("pair: in sync (generation 1, 5 changes, ")
+    assert result.out.splitlines()[-1].rstrip("0123456789. s)") == "pair: in sync (generation 1,"
     assert api.service.topology("pair").document.name == "pair"
 
 

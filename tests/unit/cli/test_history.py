@@ -13,7 +13,6 @@ from tests.support.api.command_line import CommandLine, plain
 from tests.support.api.served_api import Served, topology
 from vswitchctl.cli.apply import finish
 from vswitchctl.model.views.operations import HostProgress, OperationState, OperationView
-from vswitchctl.model.views.plan import ChangeView, PlanView
 
 
 @pytest.fixture
@@ -26,24 +25,16 @@ def shell(api: Served, tmp_path: Path) -> CommandLine:
     return shell
 
 
-def test_an_end_counts_the_changes_of_all_hosts(capsys: pytest.CaptureFixture[str]) -> None:
-    """An operation has those of the host that was asked; the plan has all."""
+def test_an_end_counts_the_hosts_and_leaves_the_changes_to_the_plan(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     done = OperationView(
         id="op-1", topology="day", kind="apply", generation=2, state=OperationState.DONE, total=1,
         hosts=(HostProgress(host="hv2", state=OperationState.DONE),),
     )  # fmt: skip
-    changes = tuple(
-        ChangeView(host=host, action="add", kind="bridge", name="br", entity="nodes/br", reason="")
-        for host in ("hv1", "hv2", "hv2")
-    )
-    plan = PlanView(topology="day", generation=1, changes=changes)
     client: Any = None  # nothing is asked without a timeout
-    finish(client, done, None, json=False, plan=plan)
     finish(client, done, None, json=False)
-    assert capsys.readouterr().out.splitlines() == [
-        "day: in sync (generation 2, 3 changes on 2 hosts, 0.0 s)",
-        "day: in sync (generation 2, the host that received the request made 1 change, 0.0 s)",
-    ]
+    assert capsys.readouterr().out == "day: in sync (generation 2, on 2 hosts, 0.0 s)\n"
 
 
 @pytest.mark.parametrize(

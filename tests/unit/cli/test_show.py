@@ -11,12 +11,15 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import served_api
 from tests.support.api.served_tls import served_tls
+from vswitchctl.api_client.client import Client
 from vswitchctl.changes.requests import DocumentRequest
+from vswitchctl.cli.common.short_names import display_line, short_names
 from vswitchctl.cli.show.catalog import CATALOG
 from vswitchctl.cli.show.commands import COMMANDS
 from vswitchctl.cli.show.leases import lease_state
 from vswitchctl.cli.show.nouns import SPELLINGS
 from vswitchctl.diagnostics.inventory.address_use import subnet_views
+from vswitchctl.diagnostics.inventory.endpoints import short_name_views
 from vswitchctl.errors import Conflict
 from vswitchctl.features.nat.views import nat_views
 from vswitchctl.features.routing.views import route_views
@@ -213,3 +216,21 @@ def test_tenants_that_share_an_outside_network_see_nothing_of_each_other() -> No
     assert "198.51.100.11" in texts["shop"] and "198.51.100.2" in texts["site"]
     assert [word for word in ("wan", "site", "198.51.100.2") if word in texts["shop"]] == []
     assert [word for word in ("edge", "web", "client", "198.51.100.11") if word in texts["site"]] == []
+
+
+def test_the_only_nic_of_a_vm_has_the_name_of_the_vm_except_in_json(cli: CommandLine) -> None:
+    for text in (cli.run("show", "interfaces").out, cli.on_terminal("show", "interfaces", columns=200).out):
+        assert "app " in text and f"app:{MAC}" not in text
+    assert f"app:{MAC}" in cli.run("show", "interface", "app", "--json").out
+    two_nics = SHOP.replace("150/24}", '150/24}, "52:54:00:00:00:02": {network: web, ip: 10.1.0.151/24}')
+    assert not list(short_name_views(Stored(load_text(two_nics, "yaml", "shop.yaml").require(), 1, {})))
+
+
+def test_only_whole_names_are_shortened(cli: CommandLine) -> None:
+    nic = f"app:{MAC}"
+    kept = f'interfaces/{nic} web/{nic} my-{nic} {nic}--br0 br0--{nic} {nic}.101 {nic}:80 "{nic}"'
+    with short_names(lambda: Client(cli.socket)):
+        assert display_line(f"{nic}: to shop/{nic} ({nic}), {nic}.") == "app: to shop/app (app), app."
+        assert display_line(kept) == kept
+    with short_names(lambda: Client(cli.directory / "no.sock")):
+        assert display_line(nic) == nic

@@ -77,7 +77,7 @@ def test_a_failed_topology_and_an_error_of_doctor_are_problems():
     assert [problem.kind for problem in status.problems] == ["tunnel", "sync", "doctor"]
     status = with_warnings(status, findings, {})
     assert (status.healthy, status.topologies_in_sync, status.warnings) == (False, 0, 1)
-    assert "Needs attention: clock on hv1: not synchronised" in _closing_lines(status)
+    assert "Warning: clock on hv1: not synchronised" in _closing_lines(status)
 
 
 def create_monitor(*observers, passes=None):

@@ -57,6 +57,7 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
         "tenant red  1  2",
         "1 a:eth0       ✓",
         "2 b:eth0    ◐",
+        "row to column: ✓ all allowed, ◐ some allowed, · blocked as intended, ? undecided, ✗ faulty",
         "b:eth0 → a:eth0: tcp 80",
         "    not icmp, tcp other: no ACL rule of endpoint a:eth0 allows the packet (web.yaml:4)",
         (
@@ -64,7 +65,7 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
             "tested endpoint pairs: 4)"
         ),
         (
-            "pair: reachable endpoint pairs (within a tenant or through a router): 2 of 2; checked all "
+            "pair: the topology allows traffic for 2 pairs of endpoints; checked all "
             "8 packets with 20 traces: the flows match the topology"
         ),
     ]
@@ -134,9 +135,9 @@ def test_what_only_another_machine_could_say_is_not_as_implied(cli: CommandLine,
             "because the packets go to hosts that cannot be queried (incomplete traces: 3 of 5). The "
             "completed traces did not reach tenant blue"
         ),
-        "not proven: 3 packets: on host 'hv2': it is silent",
+        "not traced: 3 packets: on host 'hv2': it is silent",
         (
-            "pair: reachable endpoint pairs (within a tenant or through a router): 2 of 2; checked 5 "
+            "pair: the topology allows traffic for 2 pairs of endpoints; checked 5 "
             "of 8 packets with 20 traces: 3 packets could not be traced on other hosts"
         ),
     ]

@@ -37,7 +37,7 @@ def mtu_warning(vm, mtu=1450):
 
 def attention(cli, *options):
     lines = cli.run("status", *options).out.splitlines()
-    return [line for line in lines if line.startswith(("Needs attention", "Accepted"))]
+    return [line for line in lines if line.startswith(("Warning", "Accepted"))]
 
 
 def states(cli):
@@ -49,7 +49,7 @@ def test_status_has_one_line_for_each_kind_with_the_most_serious_first(cli: Comm
     readable = warning("permissions", "others can read the database")
     api.service.findings = (warning(), *map(mtu_warning, "abc"), readable)
     permissions, mtu, clock = attention(cli)
-    assert permissions == "Needs attention: permissions on hv1: others can read the database; fix it"
+    assert permissions == "Warning: permissions on hv1: others can read the database; fix it"
     assert "2 more of this kind, about shop/interfaces/b, shop/interfaces/c" in mtu
     assert "the clock is not synchronised" in clock
     assert len(attention(cli, "--verbose")) == 5

@@ -45,6 +45,7 @@ COMMANDS = {
     "GET /topologies/{topology}/groups/{name}": "group show",
     "GET /subnets": "show addresses",
     "GET /addresses": "show leases",
+    "GET /interfaces:short-names": "show interfaces",
     "GET /acls:summary": "show acls",
     "GET /flows": "flows",
     "GET /acl-audits/{endpoint}": "acl suggest",

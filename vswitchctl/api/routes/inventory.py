@@ -12,7 +12,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.health import collect_health
 from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
-from vswitchctl.diagnostics.inventory.endpoints import portgroup_views
+from vswitchctl.diagnostics.inventory.endpoints import portgroup_views, short_name_views
 from vswitchctl.features.acl.views import acl_summary_views, group_views
 from vswitchctl.features.nat.health_checks.views import add_target_health, find_probing_hosts
 from vswitchctl.features.nat.views import nat_views
@@ -29,6 +29,7 @@ from vswitchctl.model.views.objects import (
     NodeView,
     PortGroupView,
     RouteView,
+    ShortNameView,
     SubnetView,
 )
 from vswitchctl.model.views.verify import ProtectionView
@@ -169,6 +170,13 @@ def nodes(host: HostDep, everywhere: EverywhereDep) -> tuple[NodeView, ...]:
 def interfaces(host: HostDep, everywhere: EverywhereDep) -> tuple[InterfaceView, ...]:
     """List the interfaces of namespaces and VMs, with their addresses and their policy."""
     return host.inventory.interfaces(everywhere=everywhere)
+
+
+@router.get("/interfaces:short-names", tags=["nodes"])
+@access(tenants=True)
+def short_names(host: HostDep) -> tuple[ShortNameView, ...]:
+    """List the interfaces of the VMs that have only one, without asking other hosts."""
+    return host.inventory.list_views(short_name_views)
 
 
 @router.get("/portgroups", tags=["networks"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.declared.difference import Declaration, declared_changes
+from vswitchctl.changes.declared.generated_parts import mark_generated
 from vswitchctl.changes.declared.port_numbers import with_port_numbers
 from vswitchctl.changes.declared.unmatched_names import unmatched_names
 from vswitchctl.changes.redundancy import detour_warnings, redundancy_warnings
@@ -52,6 +53,8 @@ def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[D
         return DeclaredPlan(changes=changes, unmatched_vms=unmatched), no_traffic
     before = Topology(name="none") if old is None else old.topology
     after = Topology(name="none") if new is None else new.topology
+    changes = tuple(mark_generated(changes, before, after))
+    changes = tuple(mark_generated(changes, after, before))
     summary = summarize_traffic(before, after, impact=impact)
     traffic = tuple(line.change for line in summary.lines)
     declared = DeclaredPlan(

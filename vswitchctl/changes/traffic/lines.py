@@ -27,6 +27,8 @@ from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
 
+MAX_INVOLVED: Final = 5
+
 _KIND_WORDS: Final = {
     AddressKind.PRIMARY: "",
     AddressKind.OTHER: " with another address",
@@ -189,6 +191,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         to_addresses=subject.receivers.addresses,
         inside_port=path.inside_port,
         certain=subject.is_certain,
+        involved=_find_involved((receiver, receivers), (sender, senders)),
         all_traffic=path.kind <= AddressKind.OTHER and is_all_traffic(services),
         any_address=subject.senders.is_widened or subject.receivers.is_widened,
     )
@@ -196,6 +199,21 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
     )
     return Line(change, example, pair, services, _KIND_WORDS[path.kind], is_future, ending)
+
+
+def _find_involved(*sides: tuple[Group, list[Station]]) -> tuple[str, ...]:
+    """Name the endpoints of the side that comes or goes, or else of the smaller side."""
+    choices = []
+    for group, stations in sides:
+        names = _if_few(station.name for station in stations)
+        if group.is_endpoint and names:
+            choices.append((_stays(group), len(names), names))
+    return min(choices)[-1] if choices else ()
+
+
+def _if_few(names: Iterable[str]) -> tuple[str, ...]:
+    distinct = set(names)
+    return tuple(sorted(distinct)) if len(distinct) <= MAX_INVOLVED else ()
 
 
 def _stays(group: Group) -> bool:
@@ -256,8 +274,11 @@ def _merge(lines: Iterable[Line]) -> Iterable[Line]:
         # A line about a DNS name has only one station, its sender.
         names = zip(line.stations, (line.change.source, line.change.to), strict=False)
         uplinks = tuple(name for station, name in names if station.port.is_uplink)
-        key = (*line.change.model_dump(exclude={"source", "to", "pairs"}).values(), uplinks)
+        key = (*line.change.model_dump(exclude={"source", "to", "pairs", "involved"}).values(), uplinks)
         first = merged.setdefault(key, line)
+        are_few = first.change.involved and line.change.involved
+        involved = _if_few(first.change.involved + line.change.involved) if are_few else ()
+        first.change = first.change.model_copy(update={"involved": involved})
         if first.is_future != line.is_future:
             first.change = first.change.model_copy(update={"later_vms": True})
         elif first is not line:

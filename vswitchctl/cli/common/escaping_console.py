@@ -10,7 +10,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Span, Text
 
-from vswitchctl.runtime.control_characters import escape_line
+from vswitchctl.cli.common.short_names import display_line
 
 
 class EscapingConsole(Console):
@@ -20,7 +20,7 @@ class EscapingConsole(Console):
     """
 
     def render_str(self, text: str, **options: Any) -> Text:
-        return super().render_str(escape_line(text), **options)
+        return super().render_str(display_line(text), **options)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         if isinstance(renderable, Text):
@@ -37,10 +37,10 @@ class EscapingConsole(Console):
 def _escape_in_place(text: Text) -> None:
     """Escape the control characters in a `rich.text.Text` object, and preserve its colouring."""
     original = text.plain
-    escaped = escape_line(original)
+    escaped = display_line(original)
     if escaped != original:
         spans = [
-            Span(len(escape_line(original[:start])), len(escape_line(original[:end])), style)
+            Span(len(display_line(original[:start])), len(display_line(original[:end])), style)
             for start, end, style in text.spans
         ]
         text.plain = escaped

@@ -14,8 +14,9 @@ from contextvars import ContextVar
 from itertools import zip_longest
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
+from vswitchctl.cli.common.short_names import display_line
 from vswitchctl.errors import UserError
-from vswitchctl.runtime.control_characters import escape_document, escape_line, escape_markup
+from vswitchctl.runtime.control_characters import escape_document, escape_markup
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -82,13 +83,13 @@ def is_plain(stream: TextIO) -> bool:
 
 def print_text(text: str) -> None:
     """Print one line with control characters escaped. If the line is JSON, it remains valid JSON."""
-    sys.stdout.write(f"{escape_line(text)}\n")
+    sys.stdout.write(f"{display_line(text)}\n")
 
 
 def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
     """Print each text on a line of its own, on standard output or standard error."""
     stream = sys.stderr if err else sys.stdout
-    stream.writelines(f"{escape_line(line)}\n" for line in lines)
+    stream.writelines(f"{display_line(line)}\n" for line in lines)
     stream.flush()  # Flush, so that stdout and stderr stay in order if both go to one file.
 
 
@@ -150,7 +151,7 @@ def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bo
     """Ask the user a yes/no question. If `abort` is true, answering no raises typer.Abort."""
     import typer
 
-    return typer.confirm(escape_line(question), err=err, abort=abort)
+    return typer.confirm(display_line(question), err=err, abort=abort)
 
 
 def require_consent(question: str, yes: bool) -> None:
@@ -260,7 +261,7 @@ def _padded_lines(terminal: Console, rows: Sequence[Sequence[RenderableType]]) -
     for cells in zip_longest(*rows, fillvalue=""):
         if not all(isinstance(cell, str | Text) for cell in cells):
             return None
-        texts = [escape_line(str(cell)) for cell in cells]
+        texts = [display_line(str(cell)) for cell in cells]
         width = max(map(cell_len, texts)) + COLUMN_GAP
         columns.append([text + " " * (width - cell_len(text)) for text in texts])
     lines = ["".join(row) for row in zip(*columns, strict=True)]

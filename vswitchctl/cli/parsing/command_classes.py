@@ -11,6 +11,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import note_line, print_document, yaml_instead_of_json
+from vswitchctl.cli.common.short_names import short_names
 from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.guesses import LISTING_COMMANDS, READ_VERBS
 from vswitchctl.cli.parsing.options import (
@@ -38,6 +39,12 @@ NO_DEFAULT_TOPOLOGY: Final = ("destroy", "show")
 
 `destroy` must not guess, and `acl show NAME` already means `show acls NAME`.
 """
+
+PRINT_SHORT_NAMES: Final = (
+    "plan", "apply", "destroy", "rollback", "history", "status", "show", "trace", "verify", "ping", "capture",
+    "top", "flows", "conns", "macs", "acl", "acls", "group", "node", "link", "vm",
+)  # fmt: skip
+"""The commands that print 'vm1' for a VM's only NIC. The others print IDs, or work without the daemon."""
 
 OMITTED: Final = "\0"
 """The placeholder for an omitted topology. No real argument can contain this character."""
@@ -156,6 +163,8 @@ class Command(TyperCommand):
         return given < len(self._arguments)
 
     def invoke(self, ctx: Any) -> Any:
+        if command_words(ctx).split()[0] in PRINT_SHORT_NAMES and not context.invocation(ctx).json:
+            ctx.with_resource(short_names(lambda: context.client(ctx)))
         with yaml_instead_of_json(context.invocation(ctx).yaml):
             try:
                 return self._run(ctx)

@@ -14,7 +14,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, JoinedNic
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Node, PortGroup, Uplink, Vm, link_name
-from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView
+from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView, ShortNameView
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.joined_nics import effective
 
@@ -88,6 +88,13 @@ def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
             status=status,
             reason=reason,
         )
+
+
+def short_name_views(stored: Stored) -> Iterator[ShortNameView]:
+    for name, node in stored.topology.nodes.items():
+        if isinstance(node, Vm) and len(node.interfaces) == 1:
+            (mac,) = node.interfaces
+            yield ShortNameView(topology=stored.topology.name, name=f"{name}:{mac}", node=name)
 
 
 def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:

@@ -79,6 +79,14 @@ class InterfaceView(DeclaredView):
     reason: str = ""
 
 
+class ShortNameView(View):
+    """The only interface of a VM, for which commands print and accept the name of the node."""
+
+    topology: str
+    name: str
+    node: str
+
+
 class PortGroupView(DeclaredView):
     """A named set of port settings for VMs that join a network through libvirt.
 

@@ -68,10 +68,11 @@ class DeclaredChange(View):
     context: str = Field(
         "",
         description=(
-            "The unchanged settings of a changed ACL rule, or the port numbers that a new link gets on "
-            "bridges with a controller."
+            "The unchanged settings of a changed ACL rule, the port numbers that a new link gets on "
+            "bridges with a controller, or the generated parts of a router."
         ),
     )
+    generated: bool = Field(False, description="True if a router's key `through_host` implies the object.")
     cosmetic: bool = Field(
         False,
         description=(
@@ -129,6 +130,9 @@ class ChangedPairs(View):
             "False if the topology does not decide whether the connections work, for example because they "
             "need an outside router or a forged address, or if only their first packets pass."
         ),
+    )
+    involved: tuple[str, ...] = Field(
+        (), description="A few endpoints, of which each pair has at least one. Empty if there are too many."
     )
     later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
     all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")

@@ -337,11 +337,13 @@ class ProofView(View):
 class ProbeView(View):
     """The result of testing connectivity with real packets, sent from a topology's network namespaces.
 
-    `asked` counts the probes that were sent. `answered` counts the probes that got a reply.
+    `asked` counts the probes that were sent. `answered` counts the probes that got a reply, and
+    `blocked` those that got none because the topology does not allow them.
     """
 
     asked: int
     answered: int
+    blocked: int = 0
     sample: str = ""
     unasked: tuple[str, ...] = ()
 

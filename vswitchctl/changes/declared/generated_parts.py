@@ -1,0 +1,35 @@
+"""Mark the objects that a router's key `through_host` generates, so that a plan can fold them into it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from vswitchctl.model.document.links import link_id
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.plan import DeclaredChange
+from vswitchctl.topology.queries.through_host import exit_uplinks
+
+
+def mark_generated(
+    changes: Iterable[DeclaredChange], topology: Topology, other: Topology
+) -> Iterator[DeclaredChange]:
+    """Mark the parts of each exit that comes or goes as a whole, because only `topology` has it."""
+    uplinks = {node.network: name for name, node in exit_uplinks(topology).items()}
+    parts = set[str]()
+    default_routes = set[str]()
+    contexts = {}
+    for name, router in topology.routers.items():
+        network = router.outside or ""
+        if network in uplinks and network not in other.networks:
+            parts |= {Section.NETWORKS.id(network), Section.NODES.id(uplinks[network])}
+            parts |= {link_id(link) for link in topology.links if uplinks[network] in link.ends}
+            default_routes |= {f"0.0.0.0/0 of {name}", f"::/0 of {name}"}
+            contexts[name] = f"through_host, which implies {network}"
+    for change in changes:
+        if change.action != "change" and (change.entity in parts or change.name in default_routes):
+            yield change.model_copy(update={"generated": True})
+        elif change.kind == "router" and change.name in contexts:
+            yield change.model_copy(update={"context": contexts[change.name]})
+        else:
+            yield change
