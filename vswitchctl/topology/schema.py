@@ -13,7 +13,7 @@ import sys
 from typing import Any, Final
 
 from vswitchctl.model.document.declaration import DeclaredKey, declared_keys, nested_models
-from vswitchctl.model.document.patterns import NAME, one_or_many
+from vswitchctl.model.document.patterns import NAME, any_case, one_or_many
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.loading.model_validation import EXTENSION_PREFIX
 from vswitchctl.topology.short_forms.schema import add_short_forms
@@ -69,6 +69,9 @@ def _apply_declaration(properties: dict[str, Any], declared: DeclaredKey) -> Non
     generated = properties[declared.name]
     schema = declared.options.schema
     examples = {"examples": list(declared.options.examples)} if declared.options.examples else {}
+    if schema is None and declared.accepts_any_case:
+        without_null = generated.get("anyOf", [generated])[0]
+        schema = any_case(*without_null["enum"])
     if declared.accepts_single_item:
         schema = one_or_many(schema or generated["items"])
     if schema is None:

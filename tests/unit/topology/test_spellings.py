@@ -20,6 +20,7 @@ from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import Document, load_text
+from vswitchctl.topology.editing.current_text import current_text
 from vswitchctl.topology.schema import json_schema
 
 SCHEMA = jsonschema.Draft202012Validator(json_schema())
@@ -98,6 +99,70 @@ def test_a_usual_spelling_means_the_same(typed: dict[str, str], clean: dict[str,
     assert document(**typed).require() == document(**clean).require()
     if "\u00a0" not in "".join(typed.values()):
         SCHEMA.validate(yaml.safe_load(TEXT.format(**CLEAN | typed)))
+
+
+LAB = """
+name: lab
+networks: {lan: {subnets: 10.1.0.0/24, libvirt: true}, sdn: {}}
+nodes:
+  s1: {kind: bridge, controller: "tcp:127.0.0.1:6653", network: sdn}
+  s2: {kind: bridge}
+links: [{ends: [s1, s2]}]
+"""
+ENTRY = "Web:52:54:00:aa:00:01"
+UPPER_ENTRY = ENTRY.replace("aa", "AA")
+
+
+def lab_with(part: str, line: str) -> str:
+    data = yaml.safe_load(LAB)
+    parts = {"link": data["links"][0], "bridge": data["nodes"]["s1"], "network": data["networks"]["lan"]}
+    parts[part].update(yaml.safe_load(line))
+    return yaml.safe_dump(data)
+
+
+@pytest.mark.parametrize(
+    ("part", "typed", "clean"),
+    [
+        ("link", "emulate: {loss: 0, delay: 0.0}", "emulate: {loss: 0%, delay: 0ms}"),
+        ("link", "emulate: {delay: 5msec, jitter: .5 MS}", "emulate: {delay: 5ms, jitter: 0.5ms}"),
+        ("link", "emulate: {loss: .5%, rate: .5mbit}", "emulate: {loss: 0.5%, rate: 0.5mbit}"),
+        ("link", "kind: VETH", "kind: veth"),
+        ("bridge", "datapath: Auto", "datapath: auto"),
+        ("bridge", "protocols: [1.0, openflow13]", "protocols: [OpenFlow10, OpenFlow13]"),
+        ("bridge", "protocols: OpenFlow10,OpenFlow13", "protocols: [OpenFlow10, OpenFlow13]"),
+        ("bridge", "controller: tcp:localhost:6633", "controller: tcp:127.0.0.1:6633"),
+        ("network", f"addresses: {{{UPPER_ENTRY}: 10.1.0.5}}", f"addresses: {{{ENTRY}: 10.1.0.5}}"),
+    ],
+)
+def test_a_certain_value_is_stored_in_its_normal_form(part: str, typed: str, clean: str) -> None:
+    assert load_text(lab_with(part, typed)).require() == load_text(lab_with(part, clean)).require()
+    SCHEMA.validate(yaml.safe_load(lab_with(part, typed)))
+
+
+@pytest.mark.parametrize(
+    ("part", "typed", "remedy"),
+    [
+        ("link", "emulate: {loss: 1}", "such as 1%"),
+        ("link", "emulate: {delay: 5}", "such as 5ms"),
+        ("link", "emulate: 5ms", "'emulate: {rate: 10mbit, delay: 5ms}'"),
+        ("link", "ofports: 3", "'ofports: {s1: 3, s2: 1}'"),
+        ("link", "port2: 3", "'ofports: {s1: 3, s2: 1}'"),
+        ("bridge", "protocols: 4", "OpenFlow13"),
+        ("network", "addresses: [10.1.0.5]", "'addresses: {web1: 10.1.0.11,"),
+        ("network", f"addresses: {{{ENTRY}: 10.1.0.5, {UPPER_ENTRY}: 10.1.0.6}}", "remove one"),
+        ("network", "dhcp: {records: {api: '10.1.0.5, 10.1.0.6'}}", "[10.1.0.5, 10.1.0.6]"),
+        ("network", "dhcp: {records: {api: 10.1.0.256}}", "from 0 to 255"),
+    ],
+)
+def test_a_remedy_fits_its_key(part: str, typed: str, remedy: str) -> None:
+    (error,) = load_text(lab_with(part, typed)).errors
+    assert remedy in error.remedy
+
+
+def test_an_entry_in_capitals_can_be_changed_in_the_file() -> None:
+    text = lab_with("network", f"addresses: {{{UPPER_ENTRY}: 10.1.0.5}}")
+    stored = load_text(text.replace("10.1.0.5", "10.1.0.6")).require()
+    assert current_text(text, "lab.yaml", stored).topology == stored
 
 
 UNMEASURED: list[tuple[str, str, str]] = [

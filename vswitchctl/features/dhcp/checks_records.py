@@ -35,14 +35,22 @@ def check_records(subject: Subject) -> Iterator[Issue]:
                     yield from _check_endpoint(subject, network, target, path)
 
 
+def _dotted_target_remedy(target: str) -> str:
+    words = target.replace(",", " ").split()
+    if len(words) > 1:
+        return f"write several targets as a list: [{shown(', '.join(words), quoted=False)}]"
+    if target.replace(".", "").isdecimal():
+        return "write an IPv4 address as four numbers from 0 to 255"
+    return "write an IP address or an endpoint, because a record cannot lead to another DNS name"
+
+
 def _check_endpoint(subject: Subject, network: str, target: str, path: Path) -> Iterator[Issue]:
     """Check that a target exists or may join, and that the network may know its addresses."""
     topology = subject.topology
     if not isinstance(topology.nodes.get(target), EndpointNode):
         issues = list(endpoint_issues(subject, target, path))
         if "." in target and "/" not in target:
-            remedy = "write an IP address or an endpoint, because a record cannot lead to another DNS name"
-            issues = [issue._replace(remedy=remedy) for issue in issues]
+            issues = [issue._replace(remedy=_dotted_target_remedy(target)) for issue in issues]
         if issues or subject.lacks("nodes") or subject.lacks("networks"):
             yield from issues
             return

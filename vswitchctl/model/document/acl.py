@@ -257,7 +257,6 @@ class RuleBase(ClosedModel):
 
     description: str = key("", description="A free-text comment, which does not affect the network.")
     direction: Annotated[Literal["in", "out"], ANY_CASE] = key(
-        schema=patterns.any_case("in", "out"),
         placeholder="in",
         description=(
             "The direction of the traffic: 'in' matches traffic to the interface, and 'out' matches "
@@ -265,7 +264,6 @@ class RuleBase(ClosedModel):
         ),
     )
     action: Annotated[Literal["allow", "deny", "reject"], ANY_CASE] = key(
-        schema=patterns.any_case("allow", "deny", "reject"),
         placeholder="allow",
         description=(
             "The action for matching packets. 'allow' forwards the packet, and 'deny' drops the packet. "

@@ -14,6 +14,7 @@ from vswitchctl.model.document.spellings import (
     address,
     interface_address,
     is_auto,
+    unique_keys,
 )
 from vswitchctl.model.document.value_types import DomainName
 
@@ -31,11 +32,9 @@ def split_entry(entry: str) -> tuple[str, str]:
     return (match[1], match[2]) if match else (entry, "")
 
 
-def _check_entry(entry: str) -> str:
+def normalise_entry(entry: str) -> str:
     name, mac = split_entry(entry)
-    if mac != mac.lower():
-        raise InvalidValue("a MAC address must be in lower case here", f'write "{name}:{mac.lower()}"')
-    return entry
+    return f"{name}:{mac.lower()}" if mac else entry
 
 
 def _parse_address(value: str, info: ValidationInfo) -> str:
@@ -53,7 +52,8 @@ def _require_address(addresses: tuple[str, ...]) -> tuple[str, ...]:
     return addresses
 
 
-EntryName = Annotated[DomainName, AfterValidator(_check_entry)]
+EntryName = Annotated[DomainName, AfterValidator(normalise_entry)]
+UNIQUE_ENTRIES: Final = unique_keys(normalise_entry, "is listed twice", "remove one of the two")
 AssignedAddresses = Annotated[
     tuple[Annotated[str, AfterValidator(_parse_address)], ...],
     Field(max_length=MAX_ADDRESSES_PER_NIC),

@@ -14,7 +14,7 @@ from typing import Any, Literal, get_args, get_origin
 from pydantic import BaseModel, Field
 from pydantic.fields import FieldInfo
 
-from vswitchctl.model.document.spellings import ONE_OR_MANY
+from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
 from vswitchctl.runtime.grouping import without_duplicates
 
 Model = type[BaseModel]
@@ -112,6 +112,7 @@ class DeclaredKey:
         self.models = tuple(part for part in parts if isinstance(part, type) and issubclass(part, BaseModel))
         self.accepts_boolean = bool in parts or self.options.accepts_boolean
         self.accepts_single_item = ONE_OR_MANY in field.metadata
+        self.accepts_any_case = ANY_CASE in parts
 
     def describe_range(self) -> str:
         """Describe the allowed values, as in 'an MTU from 68 to 65535'. Return '' if they are unbounded."""

@@ -11,16 +11,15 @@ from pydantic import (
     Field,
     StrictBool,
     StringConstraints,
-    WrapValidator,
 )
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.dns_records import (
     MAX_RECORDS,
+    UNIQUE_NAMES,
     RecordName,
     RecordTargets,
-    refuse_repeated_names,
 )
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.lease_time import LeaseTime
@@ -202,9 +201,7 @@ class Dhcp(ClientDhcp):
             "sent with both IP versions. Default: none."
         ),
     )
-    records: Annotated[
-        dict[RecordName, RecordTargets], Field(max_length=MAX_RECORDS), WrapValidator(refuse_repeated_names)
-    ] = key(
+    records: Annotated[dict[RecordName, RecordTargets], Field(max_length=MAX_RECORDS), UNIQUE_NAMES] = key(
         default_factory=dict,
         since="0.11.0",
         schema=patterns.mapping_of(patterns.TEXT),
@@ -227,7 +224,6 @@ class Dhcp(ClientDhcp):
     forward: Annotated[Literal["all", "listed"], ANY_CASE] = key(
         "all",
         since="0.9.0",
-        schema=patterns.any_case("all", "listed"),
         description=(
             "The names that the DNS service forwards to its resolvers. With 'listed', it refuses each name "
             "that no ACL rule of the network has as a 'dns' peer. Default: all."

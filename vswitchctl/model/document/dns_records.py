@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
-from pydantic import AfterValidator, Field, StringConstraints, ValidationInfo, ValidatorFunctionWrapHandler
+from pydantic import AfterValidator, Field, StringConstraints, ValidationInfo
 
 from vswitchctl.model.document.invalid_value import InvalidValue
-from vswitchctl.model.document.spellings import NOTHING_AS_EMPTY, ONE_OR_MANY, address
+from vswitchctl.model.document.spellings import NOTHING_AS_EMPTY, ONE_OR_MANY, address, unique_keys
 from vswitchctl.model.state.dns_rules import is_host_name
 
 MAX_RECORDS: Final = 1000
@@ -64,16 +64,7 @@ def _require_target(targets: tuple[str, ...]) -> tuple[str, ...]:
     return targets
 
 
-def refuse_repeated_names(written: Any, parse: ValidatorFunctionWrapHandler) -> Any:
-    """Refuse two spellings of one name, because the second would silently replace the first."""
-    records = parse(written)
-    if len(records) < len(written):
-        names = [_parse_name(name) for name in written]
-        repeated = next(name for name in names if names.count(name) > 1)
-        raise InvalidValue(f"the name {repeated} has several records", "list all its targets in one of them")
-    return records
-
-
+UNIQUE_NAMES: Final = unique_keys(_parse_name, "has several records", "list all its targets in one of them")
 RecordName = Annotated[str, AfterValidator(_parse_name)]
 RecordTargets = Annotated[
     tuple[

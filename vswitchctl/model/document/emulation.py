@@ -12,6 +12,7 @@ from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.qos import Rate, rate_bits
+from vswitchctl.model.document.spellings import whole, with_leading_zero
 from vswitchctl.model.document.value_types import Entity
 
 MAX_RATE: Final = "100gbit"
@@ -22,17 +23,24 @@ DEFAULT_QUEUE: Final = 1000
 DEFAULT_QUEUE_WITHOUT_RATE: Final = 10_000
 
 _MICROSECONDS: Final = {"us": 1, "ms": 10**3, "s": 10**6}
-_NUMBER: Final = r"([0-9]{1,12}(?:\.[0-9]{1,20})?)"
-_TIME: Final = rf"^\s*{_NUMBER}\s*(us|ms|s)\s*$"
+_NUMBER: Final = r"([0-9]{1,12}|[0-9]{0,12}\.[0-9]{1,20})"
+_TIME: Final = rf"^\s*{_NUMBER}\s*([uUmM]?[sS])(?:ecs?|econds?)?\s*$"  # tc(8) also takes 'msec' and 'msecs'.
 _PERCENTAGE: Final = rf"^\s*{_NUMBER}\s*%\s*$"
-_TIME_SCHEMA: Final = {"type": "string", "pattern": _TIME}
+_ZERO: Final = {"enum": [0, "0"]}
+_TIME_SCHEMA: Final = patterns.either({"type": "string", "pattern": _TIME}, _ZERO)
+
+
+def _as_text(value: Any, unit: str) -> str:
+    """Add the unit to a zero, which is the only number that means the same in every unit."""
+    text = with_leading_zero(str(whole(value)))
+    return f"0{unit}" if text == "0" else text
 
 
 def _split_time(value: Any) -> tuple[str, str]:
-    match = re.match(_TIME, str(value))
+    match = re.match(_TIME, _as_text(value, "ms"))
     if match is None:
         raise InvalidValue("a time must be a number with the unit us, ms or s", "write a value such as 5ms")
-    return match[1], match[2]
+    return match[1], match[2].lower()
 
 
 def _seconds(time: str | None) -> float:
@@ -54,7 +62,7 @@ def _time_up_to(limit: str) -> BeforeValidator:
 
 
 def _parse_loss(value: Any) -> str:
-    match = re.match(_PERCENTAGE, str(value))
+    match = re.match(_PERCENTAGE, _as_text(value, "%"))
     if match is None or Decimal(match[1]) > 100:
         raise InvalidValue("a loss must be a percentage from 0% to 100%", "write a value such as 1% or 0.5%")
     return f"{match[1]}%"
@@ -87,7 +95,7 @@ class Emulation(Entity):
     )
     loss: Annotated[str, BeforeValidator(_parse_loss)] | None = key(
         None,
-        schema={"type": "string", "pattern": _PERCENTAGE},
+        schema=patterns.either({"type": "string", "pattern": _PERCENTAGE}, _ZERO),
         description="The share of packets that are lost at random, such as 1%. Default: none.",
     )
     queue: Annotated[int, Quantity("a queue length", "packets")] | None = key(

@@ -10,6 +10,7 @@ from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.emulation import Emulation
+from vswitchctl.model.document.spellings import ANY_CASE
 from vswitchctl.model.document.value_types import (
     EndText,
     Entity,
@@ -35,7 +36,7 @@ class Link(Entity):
             "The two nodes or interfaces that the link connects, each written as 'node' or 'node:interface'."
         ),
     )
-    kind: Literal["auto", "veth", "patch", "vxlan", "geneve", "vlan"] = key(
+    kind: Annotated[Literal["auto", "veth", "patch", "vxlan", "geneve", "vlan"], ANY_CASE] = key(
         "auto",
         description=(
             "The type of the link. Use 'veth' or 'patch' on one host, and 'vxlan' or 'geneve' between "
@@ -81,6 +82,7 @@ class Link(Entity):
     emulate: Emulation | None = key(
         None,
         since="0.11.0",
+        examples=[{"rate": "10mbit", "delay": "5ms"}],
         description=(
             "The rate, delay and loss of the link in each direction. This key makes the link a veth pair. "
             "Default: none."

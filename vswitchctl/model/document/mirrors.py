@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from pydantic import StrictBool
 
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.spellings import ANY_CASE
 from vswitchctl.model.document.value_types import EndText, Entity
 
 
@@ -21,7 +22,7 @@ class Mirror(Entity):
             "network, and cannot send."
         ),
     )
-    direction: Literal["in", "out", "both"] = key(
+    direction: Annotated[Literal["in", "out", "both"], ANY_CASE] = key(
         "both",
         description=(
             "Write 'in' to copy the packets that the mirrored interface receives, or 'out' to copy the "

@@ -110,7 +110,6 @@ class Forward(ClosedModel):
     )
     protocol: Annotated[Literal["tcp", "udp", "sctp"], ANY_CASE] = key(
         "tcp",
-        schema=patterns.any_case("tcp", "udp", "sctp"),
         description="The protocol to forward: tcp, udp or sctp. Default: tcp.",
     )
     address: OuterAddress | None = key(
@@ -141,7 +140,7 @@ class Forward(ClosedModel):
             "target gets no new connections, unless all targets have failed. Default: no health check."
         ),
     )
-    affinity: Literal["none", "client"] = key(
+    affinity: Annotated[Literal["none", "client"], ANY_CASE] = key(
         "none",
         since="0.9.0",
         description=(

@@ -12,7 +12,12 @@ from pydantic import (
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import one_range
-from vswitchctl.model.document.assigned_addresses import MAX_ENTRIES, AssignedAddresses, EntryName
+from vswitchctl.model.document.assigned_addresses import (
+    MAX_ENTRIES,
+    UNIQUE_ENTRIES,
+    AssignedAddresses,
+    EntryName,
+)
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import DhcpSwitch
@@ -155,7 +160,7 @@ class Network(Entity):
             "Default: the network is not defined in libvirt."
         ),
     )
-    addresses: dict[EntryName, AssignedAddresses] = key(
+    addresses: Annotated[dict[EntryName, AssignedAddresses], UNIQUE_ENTRIES] = key(
         default_factory=dict,
         since="0.11.0",
         max_length=MAX_ENTRIES,

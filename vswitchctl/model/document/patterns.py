@@ -21,12 +21,12 @@ _BIT = "[kKmMgGtT]?[bB][iI][tT][sS]?"
 _PER_SECOND = r"\s*(/\s*[sS]([eE][cC])?)?\s*"
 RATE: Final = {
     "type": "string",
-    "pattern": rf"^\s*\d+(\.\d+)?\s*([kKmMgGtT]|{_BIT}){_PER_SECOND}$",
+    "pattern": rf"^\s*\d*\.?\d+\s*([kKmMgGtT]|{_BIT}){_PER_SECOND}$",
     "examples": ["100mbit", "1.5gbit"],
 }
 BURST: Final = {
     "type": "string",
-    "pattern": rf"^\s*\d+(\.\d+)?\s*({_BIT}|[kKmMgG]?[bB][yY][tT][eE][sS]?){_PER_SECOND}$",
+    "pattern": rf"^\s*\d*\.?\d+\s*({_BIT}|[kKmMgG]?[bB][yY][tT][eE][sS]?){_PER_SECOND}$",
     "examples": ["1mbit", "64kbyte"],
 }
 PACKETS: Final = {

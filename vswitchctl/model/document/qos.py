@@ -17,7 +17,7 @@ from pydantic import (
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.invalid_value import InvalidValue
-from vswitchctl.model.document.spellings import whole
+from vswitchctl.model.document.spellings import ANY_CASE, whole, with_leading_zero
 from vswitchctl.model.document.value_types import (
     ClosedModel,
     Entity,
@@ -53,7 +53,7 @@ def _split_number_and_unit(value: str, units: Mapping[str, int]) -> tuple[str, s
 
     An invalid value raises a ValueError whose message suggests the correct spelling.
     """
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-zA-Z]*)\s*(?:/\s*s(?:ec)?)?", value.strip())
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-zA-Z]*)\s*(?:/\s*s(?:ec)?)?", with_leading_zero(value))
     if match is None:
         raise InvalidValue("a rate must be a number with a unit", example="100mbit")
     number, written = match.groups()
@@ -321,7 +321,7 @@ class Qos(Entity):
             "directions, or {in: ..., out: ...}. Default: no limit."
         ),
     )
-    mechanism: Literal["meter", "queue", "police"] = key(
+    mechanism: Annotated[Literal["meter", "queue", "police"], ANY_CASE] = key(
         "meter",
         description=(
             "The mechanism that enforces 'max_rate' on traffic to the interface. A 'meter' drops excess "

@@ -7,13 +7,14 @@ checked less strictly, so that they still load after an upgrade.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
 from socket import AF_INET, AF_INET6, inet_ntop, inet_pton
 from typing import Any, Final
 
-from pydantic import BaseModel, BeforeValidator, ValidationInfo
+from pydantic import BaseModel, BeforeValidator, ValidationInfo, ValidatorFunctionWrapHandler, WrapValidator
 
 from vswitchctl.model.document.invalid_value import InvalidValue, NotAnAddressOrSubnet, NotASubnet
 
@@ -209,6 +210,24 @@ def whole(value: Any) -> Any:
     if isinstance(value, str) and re.fullmatch(r"\s*[0-9]+(\.0+)?\s*", value):
         return int(value.partition(".")[0])
     return value
+
+
+def with_leading_zero(text: str) -> str:
+    """Convert a text such as '.5ms' to '0.5ms'."""
+    return re.sub(r"^\.", "0.", text.strip())
+
+
+def unique_keys(normalise: Callable[[str], str], problem: str, remedy: str) -> WrapValidator:
+    """Refuse two spellings of one key, because the second would silently replace the first."""
+
+    def check(written: Any, parse: ValidatorFunctionWrapHandler) -> Any:
+        entries = parse(written)
+        if len(entries) < len(written):
+            repeated, _ = Counter(map(normalise, written)).most_common()[0]
+            raise InvalidValue(f"the name {repeated} {problem}", remedy)
+        return entries
+
+    return WrapValidator(check)
 
 
 def _lower(value: Any) -> Any:

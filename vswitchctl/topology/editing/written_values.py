@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from vswitchctl.model.document.assigned_addresses import normalise_entry
 from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.editing.matching import as_list, find_origins, fingerprint
 from vswitchctl.topology.loading.marked_data import Path
@@ -37,6 +38,8 @@ def carry_over(written: Any, old: Any, new: Any, path: Path = ()) -> Any:
 
 
 def _carry_keys(written: dict[str, Any], old: dict[str, Any], new: dict[str, Any], path: Path) -> Any:
+    if path[::2] == ("networks", "addresses"):
+        written = {normalise_entry(entry): value for entry, value in written.items()}
     result = dict(written)
     for key in new | old:
         if fingerprint(old.get(key)) == fingerprint(new.get(key)):

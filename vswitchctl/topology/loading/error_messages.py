@@ -10,7 +10,7 @@ from pydantic_core import ErrorDetails
 
 from vswitchctl.model.document.invalid_value import InvalidValue, NotARange, NotASubnet
 from vswitchctl.model.document.nodes import NODE_KINDS
-from vswitchctl.topology.loading.key_paths import declarations_at
+from vswitchctl.topology.loading.key_paths import declarations_at, written_examples
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.similar_names import nearest, suggest_name
@@ -166,13 +166,16 @@ def _explain_out_of_range(details: ErrorDetails) -> ErrorExplanation:
 def _explain_not_mapping(details: ErrorDetails) -> ErrorExplanation:
     loc = details["loc"]
     example = "write indented 'key: value' lines below this key, or write {key: value}"
-    if loc[:1] == ("links",):
+    declared = next(iter(declarations_at(loc).keys), None)
+    if declared and declared.options.examples:
+        example = f"write it like {written_examples(declared)}"
+    elif loc[:1] == ("links",):
         example = 'write each link in the form {ends: ["web1:eth0", br-a]}'
     elif loc in (("hosts",), ("tenants",)):
         example = "write a list of names, as in [one, two], or a mapping from each name to its keys"
-    elif loc[-1:] == ("log",):
-        example = "write 'log: true', or 'log: {rate: 10}' to log at most ten lines per second"
-    elif isinstance(details["input"], list):
+    elif (
+        isinstance(details["input"], list) and details["type"] == "dict_type" and declared and declared.models
+    ):
         example = "write each entry as a name and a colon, without a leading dash, as in 'web1: {...}'"
     return f"expected a mapping, but found {kind_of(details['input'])}", example, ()
 

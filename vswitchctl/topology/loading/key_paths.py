@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import yaml
+
 from vswitchctl.model.document.declaration import DeclaredKey, Model, declared_keys
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.topology import Topology
@@ -21,6 +23,17 @@ class Declarations(NamedTuple):
     """The pydantic fields that define the key, such as the field `mtu` for `networks.web.mtu`."""
     models: tuple[Model, ...] = ()
     """The pydantic classes that the key's value can be an instance of."""
+
+
+def written_examples(declared: DeclaredKey) -> str:
+    """Return a key's examples as in a file, such as "'log: true' or 'log: {rate: 10}'"."""
+    lines = []
+    for example in declared.options.examples:
+        mapping = yaml.safe_dump(
+            {declared.name: example}, default_flow_style=True, sort_keys=False, width=200
+        )
+        lines.append(f"'{mapping.strip()[1:-1]}'")
+    return " or ".join(lines)
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:

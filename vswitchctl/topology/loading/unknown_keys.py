@@ -7,18 +7,20 @@ from typing import Final
 
 from pydantic import BaseModel
 
+from vswitchctl.model.document.declaration import declared_keys
 from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import (
     Group,
     Interface,
     Lan,
+    Link,
     Network,
     Overlay,
     PortGroup,
     Router,
 )
-from vswitchctl.topology.loading.key_paths import declarations_at
+from vswitchctl.topology.loading.key_paths import declarations_at, written_examples
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.similar_names import nearest
 
@@ -65,6 +67,11 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
 }
 """The suggested fixes for common wrong keys, such as misplaced keys or keys from other programs."""
 
+_MININET_LINK_KEYS: Final = {
+    **dict.fromkeys(("port1", "port2"), "ofports"),
+    **dict.fromkeys(("bw", "delay", "jitter", "loss", "max_queue_size"), "emulate"),
+}
+
 
 def keys_at(loc: Path) -> tuple[str, ...] | None:
     """Return the keys that are allowed at a location in a topology file, such as ('networks', 'web').
@@ -89,6 +96,8 @@ def unknown_key_remedy(loc: Path, key: str) -> str:
     hint = _HINTS.get((_model_at(loc), key))
     if hint is not None:
         return hint
+    if _model_at(loc) is Link and key in _MININET_LINK_KEYS:
+        return f"write it like {written_examples(declared_keys(Link)[_MININET_LINK_KEYS[key]])}"
     valid_keys = keys_at(loc) or ()
     suggestion = nearest(key, valid_keys)
     if suggestion:

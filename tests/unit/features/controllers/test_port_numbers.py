@@ -192,5 +192,5 @@ def test_a_plan_names_the_bridge_whose_versions_change() -> None:
     document["nodes"]["a"]["protocols"] = "OpenFlow13"
     edited = load_text(json.dumps(document)).require()
     assert [view.entity for view in list_reconnections(linked("ab"), edited)] == ["nodes/a"]
-    document["nodes"]["a"]["protocols"] = "OpenFlow1.3"
-    assert load_text(json.dumps(document)).errors[0].message == "unknown value 'OpenFlow1.3'"
+    document["nodes"]["a"]["protocols"] = "OpenFlow1.6"
+    assert load_text(json.dumps(document)).errors[0].message == "unknown value 'OpenFlow1.6'"
