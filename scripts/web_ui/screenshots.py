@@ -68,6 +68,7 @@ def find_views(read: Callable[[str], Any]) -> dict[str, str]:
     source = [interface for interface in interfaces if interface["tenant"] == target["tenant"]][-1]
     topology = target["topology"]
     views = {name: name for name in PLAIN_VIEWS} | {
+        "flows": "flows?sort=rate",
         "physical": "map/physical",
         "subnets": "networks/subnets",
         "port-groups": "networks/port-groups",

@@ -9,7 +9,7 @@ from pathlib import Path
 import yaml
 from playwright.sync_api import Browser, expect
 
-from tests.support.browser import rows, show
+from tests.support.browser import rows, save_screenshot, show
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of
 from tests.support.fabrics import fabric, leaf_spine_links
@@ -38,6 +38,7 @@ def test_traffic_shows_on_its_links_and_in_the_flows_of_its_port(
             show(page, "map")
             expect(page.locator('[data-label$="/leaf1--spine1"] text')).to_have_text([BUSY, "1mbit"])
             expect(page.locator("[data-load]")).to_have_count(4)
+            save_screenshot(page, "map-of-a-fabric")
 
             item(page, "node/fabric/leaf1").click()
             page.locator(".map-inspector").get_by_role("link", name="Flows").click()
@@ -59,6 +60,7 @@ def test_traffic_shows_on_its_links_and_in_the_flows_of_its_port(
             passing_on = rows(page, "Flows").filter(has_text="anything → then")
             expect(switch).not_to_be_checked()
             expect(passing_on).to_have_count(0)
+            save_screenshot(page, "busiest-flows")
             switch.check()
             expect(passing_on.first).to_be_visible()
         finally:
@@ -73,3 +75,4 @@ def test_a_path_shows_its_equals(stack: Stack, browser: Browser, tmp_path: Path)
         show_path(page, "h-leaf1", "h-leaf2")
         expect(page.locator(".map-link.equal")).to_have_count(4)
         expect(page.locator(".map-link.path:not(.equal)")).to_have_count(2)
+        save_screenshot(page, "equal-paths")
