@@ -5,11 +5,19 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection
-from typing import Final, Literal
+from typing import Any, Final, Literal, get_args
 
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 
 OpenFlowVersion = Literal["OpenFlow10", "OpenFlow11", "OpenFlow12", "OpenFlow13", "OpenFlow14", "OpenFlow15"]
+
+_VERSION: Final = r"\s*(?:(?:[Oo]pen[Ff]low|OPENFLOW|OF|of) ?1\.?|1\.)([0-5])\s*"
+VERSION_SCHEMA: Final = patterns.either(
+    {"enum": list(get_args(OpenFlowVersion))},
+    {"type": "string", "pattern": f"^({_VERSION}(,|$))+$"},
+    {"type": "number", "minimum": 1, "maximum": 1.5},
+)
 
 UNIX: Final = "unix:"
 
@@ -27,6 +35,17 @@ NO_CONTROLLER: Final = "no-controller"
 _SOCKET_PATH: Final = re.compile(r"(/[\w.@+-]+)+", re.ASCII)
 
 
+def split_versions(value: Any) -> Any:
+    """Accept a list as ovs-vsctl takes it, such as 'OpenFlow10,OpenFlow13'."""
+    return value.split(",") if isinstance(value, str) else value
+
+
+def version_name(value: Any) -> Any:
+    """Convert a version such as 'openflow13' or 1.3 to its name, and return other values unchanged."""
+    match = re.fullmatch(_VERSION, str(value))
+    return f"OpenFlow1{match[1]}" if match else value
+
+
 def controller_address(text: str) -> str:
     """Return an address in its normal form. Raise ValueError if it is invalid or unprotected."""
     if text == "app":
@@ -34,7 +53,7 @@ def controller_address(text: str) -> str:
     if text.startswith(UNIX) and _SOCKET_PATH.fullmatch(text.removeprefix(UNIX)):
         return text
     try:
-        server = parse_server_address(text)
+        server = parse_server_address(text.replace(":localhost:", ":127.0.0.1:"))  # RFC 6761 6.3
     except ValueError:
         raise ValueError(
             "write the controller as app, unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT"

@@ -16,7 +16,13 @@ from pydantic import (
 )
 
 from vswitchctl.model.document import patterns
-from vswitchctl.model.document.controllers import OpenFlowVersion, controller_address
+from vswitchctl.model.document.controllers import (
+    VERSION_SCHEMA,
+    OpenFlowVersion,
+    controller_address,
+    split_versions,
+    version_name,
+)
 from vswitchctl.model.document.datapath_ids import DPID_MAX, parse_dpid
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
@@ -25,6 +31,7 @@ from vswitchctl.model.document.hosts import Route
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.qos import Rate, Storm
 from vswitchctl.model.document.spellings import (
+    ANY_CASE,
     ONE_OR_MANY,
 )
 from vswitchctl.model.document.value_types import (
@@ -71,7 +78,7 @@ class Bridge(Placed):
     """
 
     kind: Literal["bridge"]
-    datapath: Literal["auto", "system", "netdev"] = key(
+    datapath: Annotated[Literal["auto", "system", "netdev"], ANY_CASE] = key(
         "auto",
         description=(
             "The Open vSwitch datapath: 'system' is the kernel datapath, and 'netdev' is the userspace "
@@ -126,9 +133,14 @@ class Bridge(Placed):
             "quotes. Default: a hash of the bridge's name."
         ),
     )
-    protocols: Annotated[tuple[OpenFlowVersion, ...], ONE_OR_MANY] = key(
+    protocols: Annotated[
+        tuple[Annotated[OpenFlowVersion, BeforeValidator(version_name)], ...],
+        ONE_OR_MANY,
+        BeforeValidator(split_versions),
+    ] = key(
         (),
         since="0.11.0",
+        schema=VERSION_SCHEMA,
         examples=[["OpenFlow13"]],
         description="The OpenFlow versions that the bridge offers to its controller. Default: all.",
     )
@@ -363,7 +375,7 @@ class Bond(ClosedModel):
     See "Bonding Configuration" in ovs-vswitchd.conf.db(5).
     """
 
-    mode: Literal["active-backup", "balance-slb", "balance-tcp"] = key(
+    mode: Annotated[Literal["active-backup", "balance-slb", "balance-tcp"], ANY_CASE] = key(
         "active-backup",
         description=(
             "The bond mode. With active-backup, one device carries all traffic. balance-slb distributes "
@@ -371,7 +383,7 @@ class Bond(ClosedModel):
             "LACP. Default: active-backup."
         ),
     )
-    lacp: Literal["active", "passive"] | None = key(
+    lacp: Annotated[Literal["active", "passive"], ANY_CASE] | None = key(
         None,
         description=(
             "The LACP mode of the bond: 'active' or 'passive'. Default: 'active' if the bond mode is "
@@ -487,14 +499,14 @@ class Overlay(Entity):
     """A full mesh of tunnels between the bridges that are linked to this node."""
 
     kind: Literal["overlay"]
-    encapsulation: Literal["vxlan", "geneve"] = key(
+    encapsulation: Annotated[Literal["vxlan", "geneve"], ANY_CASE] = key(
         "vxlan", description="The tunnel protocol: vxlan or geneve. Default: vxlan."
     )
     port: UdpPort | None = key(
         None,
         description="The UDP port of the overlay's tunnels. Default: 4789 for VXLAN, and 6081 for Geneve.",
     )
-    encryption: Literal["none", "wireguard"] = key(
+    encryption: Annotated[Literal["none", "wireguard"], ANY_CASE] = key(
         "none",
         since="0.7.0",
         description=(
