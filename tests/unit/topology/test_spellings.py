@@ -159,6 +159,10 @@ def test_a_remedy_fits_its_key(part: str, typed: str, remedy: str) -> None:
     assert remedy in error.remedy
 
 
+def test_a_pasted_code_fence_is_named() -> None:
+    assert "Markdown" in load_text(f"```yaml{LAB}```").errors[0].message
+
+
 def test_an_entry_in_capitals_can_be_changed_in_the_file() -> None:
     text = lab_with("network", f"addresses: {{{UPPER_ENTRY}: 10.1.0.5}}")
     stored = load_text(text.replace("10.1.0.5", "10.1.0.6")).require()

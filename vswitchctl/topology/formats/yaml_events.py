@@ -52,6 +52,9 @@ def report_syntax_error(source: Source, error: yaml.MarkedYAMLError, text: str) 
     line = mark.line + 1 if mark else 0
     lines = text.splitlines()
     line_text = lines[line - 1] if 0 < line <= len(lines) else ""
+    if line_text.lstrip().startswith("```"):
+        source.error(line, (), "this line marks a code block in Markdown", "remove the lines with ```")
+        return
     if "\t" in line_text[: len(line_text) - len(line_text.lstrip())]:
         source.error(
             line,
