@@ -4,10 +4,12 @@ import json
 import time
 from contextlib import contextmanager
 
+import networkx as nx
 import pytest
 
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.random_flows import topology
 from tests.support.trace_output import stage_lines
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
@@ -56,6 +58,25 @@ def test_the_stages_name_the_vlan_of_the_trunk_and_both_hosts(site, asked_host):
         "host hv3 (VLAN 102)"
     )
     assert stages[5][1] == "db-3:eth0 in network db on bridge br-hv3 of host hv3 receives the packet"
+
+
+def test_a_trace_names_the_line_of_an_app_on_another_host(site):
+    address = "tcp:127.0.0.1:6653"
+    document = json.dumps(topology(nx.path_graph(2), address))
+    command = "timeout", "120", "vswitchctl", "app", "run", "ryu.app.simple_switch_13", "--listen", address
+    site.run("hv2", "sh", "-c", 'echo "$0" >/run/sdn.yaml && vswitchctl apply /run/sdn.yaml --yes', document)
+    with site.process("hv2", *command) as app:
+        try:
+            until(
+                lambda: site.succeeds("hv2", "vswitchctl", "exec", "h0", "ping", "-c2", "-i0.2", "-W1", "h1"),
+                "h0 reaches h1",
+            )
+            assert "out by h1:eth0 (supplied/simple_switch_13.py:" in site.run(
+                "hv1", "vswitchctl", "trace", "h0", "h1"
+            )
+        finally:
+            app.terminate()
+            site.run("hv2", "vswitchctl", "destroy", "sdn", "--yes")
 
 
 @pytest.mark.parametrize("source", [("db-3",), ()], ids=["of an endpoint", "of all endpoints"])

@@ -27,7 +27,8 @@ from tests.support.waiting import until
 from vswitchctl.api_client import client as command_line
 from vswitchctl.api_client.remote import Remote
 from vswitchctl.client import Client
-from vswitchctl.errors import Forbidden
+from vswitchctl.errors import Forbidden, UserError
+from vswitchctl.model.views.trace import TraceRequest, TraceView
 
 stack = fresh_stack
 
@@ -143,8 +144,10 @@ def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path)
             stack.cli(command)
         findings = stack.get("/doctor")
         assert not [one for one in findings if one["level"] != "ok" and "s1" in one["found"]]
-        assert stack.json("trace", "m1", "h1", code=1)["forth"]["verdict"] == "unknown"
-        assert "controller of bridge 's1'" in stack.call("trace", "h1", "h2").stderr
+        for ends in (("h1", "h2"), ("m1", "h1"), ("h1", "m2")):
+            assert "s1, table 0, priority 32768: anything → flood (hub.py:" in stack.cli("trace", *ends)
+        assert stack.json("trace", "h1", "m2", "--tcp", "22", code=2)["forth"]["verdict"] == "blocked"
+        assert "os_ken/topology/switches.py:" in stack.cli("flows", "s1")
         stack.cli("trace", "m1", "m2")
         result = stack.json("verify", "sdn", code=1)
         assert {member for group in result["groups"] for member in group["members"]} == {"m1:eth0", "m2:eth0"}
@@ -217,6 +220,9 @@ def test_only_an_administrator_sets_a_controller(stack: Stack, tmp_path: Path) -
     remote = Remote(f"https://{address}", token, stack.state_dir / "pki/ca.crt")
     with command_line.Client(remote) as api, pytest.raises(Forbidden, match="admin"):
         api.rollback("sdn", 1)
+    token.write_text(stack.json("token", "create", "--role", "viewer", "--tenant", "lab")["secret"])
+    with command_line.Client(remote) as tenant, pytest.raises(UserError, match="controller of bridge"):
+        tenant.one("POST", "/trace", TraceView, TraceRequest(source="h1", to="h2"))
 
 
 def test_a_bridge_reaches_its_controller_with_tls(stack: Stack, tmp_path: Path) -> None:

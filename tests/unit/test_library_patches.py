@@ -64,6 +64,7 @@ ALLOWED_PATCHES = {
         "sys.path",
     },
     "vswitchctl/app_runner/manager.py": {"os_ken.controller.ofp_handler.OFPHandler.start"},
+    "vswitchctl/app_runner/sent_messages.py": {"os_ken.controller.controller.Datapath.send_msg"},
     "vswitchctl/app_runner/settings.py": {
         "os_ken.cfg.CONF",
         "os_ken.cfg.CONF.register_cli_opt",

@@ -16,6 +16,7 @@ from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
 from vswitchctl.app_runner.readiness import report_if_asked
+from vswitchctl.app_runner.sent_messages import SentMessages
 from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
 from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
@@ -59,6 +60,7 @@ def _run(manager: AppManager, options: Options) -> None:
     manager.instantiate_apps(**contexts)
     check_values()
     cached_drops.clear_on_connection()
+    SentMessages().install(served)
     web_server.serve(web_socket, contexts.values())
     for address in served:
         if address.startswith("tcp:"):

@@ -23,6 +23,7 @@ from vswitchctl.cli.common.output import (
     print_views,
 )
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.app_lines import describe_lines
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -180,7 +181,7 @@ def flows(
 ) -> None:
     """List the OpenFlow flows.
 
-    The list shows the counters of each flow, and the line of the topology file that the flow comes from.
+    The list shows the counters of each flow, and the line of the topology file or app that it comes from.
     """
     from vswitchctl.model.views.flows import FlowView
 
@@ -264,7 +265,7 @@ def _format_origin(view: FlowView) -> str:
     """Describe the topology object that a flow implements, such as 'shop/acls/web rule 3 (web.yaml:31)'."""
     rule = f" rule {view.rule}" if view.rule else ""
     source = f" ({view.source})" if view.source else ""
-    return f"{view.entity or view.cookie}{rule}{source}"
+    return describe_lines(view.installed_by) or f"{view.entity or view.cookie}{rule}{source}"
 
 
 def _print_by_table(views: Sequence[FlowView]) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from vswitchctl.cli.common.output import print_lines, print_table, print_text
 from vswitchctl.cli.history_text import describe_trace_history
 from vswitchctl.cli.trace_prediction import describe_prediction
+from vswitchctl.runtime.app_lines import describe_lines
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.trace import Hop, Stage, TraceView, Way
@@ -39,11 +40,15 @@ def print_stages(view: TraceView) -> None:
     lines += _path_lines(view.forth)
     if view.back is not None and view.back.verdict == "delivered":
         translations = "".join(f"; {stage.text}" for stage in view.back.stages if stage.kind == "nat")
+        if view.back.note:  # The flows of a controller need not be symmetric.
+            lines += [_line("reply", stage.text) for stage in view.back.stages if stage.kind == "switch"]
         lines.append(_line("reply", f"the reply reaches {view.source}{translations}"))
     elif view.back is not None:
         title = "The reply may arrive:" if view.back.verdict == "unknown" else "The reply does not arrive:"
         lines += ["", title, *map(_stage_line, view.back.stages), *_path_lines(view.back)]
     lines += [_line(label, text) for label, text in describe_prediction(view)]
+    if view.forth.note:
+        lines.append(_line("note", view.forth.note))
     print_lines((*lines, *_history_lines(view), "", view.sentence))
 
 
@@ -55,8 +60,10 @@ def _history_lines(view: TraceView) -> list[str]:
 
 
 def _path_lines(way: Way) -> list[str]:
-    """List the paths of equal cost, if there are several."""
+    """List the paths of equal cost, if there are several, after the copies of a packet that fails."""
     lines = []
+    if way.verdict != "delivered" or way.loop:
+        lines += [_line("copy", hop.summary) for hop in way.other_hops]
     for path in way.paths:
         links = f" (over {', '.join(path.links)})" if path.links else ""
         lines.append(_line("path", f"{', '.join(path.bridges)}{links}: {path.verdict}"))
@@ -90,9 +97,10 @@ def _print_path(title: str, way: Way) -> None:
     for number, hop in enumerate(way.hops):
         has_decided = number == way.decided
         is_last = number == len(way.hops) - 1
-        if hop.match or has_decided or is_last:
+        if hop.match or has_decided or is_last or hop.table.isdecimal():
             mark = "►" if has_decided else ""
             rows.append((mark, hop.bridge, hop.table, hop.words, _format_origin(hop)))
+    rows += [("copy", hop.bridge, hop.table, hop.words, _format_origin(hop)) for hop in way.other_hops]
     print_table(COLUMNS, rows)
 
 
@@ -100,4 +108,4 @@ def _format_origin(hop: Hop) -> str:
     """Return the origin of a flow, such as 'web-acl/acls/web rule 3 (web.yaml:31)'."""
     rule = f"rule {hop.rule}" if hop.rule else ""
     source = f"({hop.source})" if hop.source else ""
-    return " ".join(part for part in (hop.entity, rule, source) if part)
+    return " ".join(part for part in (hop.entity, rule, source, describe_lines(hop.installed_by)) if part)

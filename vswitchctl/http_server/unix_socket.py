@@ -7,17 +7,13 @@ import fcntl
 import os
 import socket
 import stat
-import struct
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.http_server.peer import Peer
+from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.settings import SOCKET_PATH_MAX, answers
-
-UCRED = struct.Struct("=iII")
-"""The layout of `struct ucred`, which holds a process ID, user ID and group ID. See unix(7)."""
 
 BACKLOG = 128
 
@@ -89,13 +85,6 @@ def _listen(path: Path) -> socket.socket:
         listener.close()
         raise
     return listener
-
-
-def peer_uid(connection: Any) -> int:
-    """Return the user ID of the process that connected to the socket. See SO_PEERCRED in unix(7)."""
-    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
-    _pid, uid, _gid = UCRED.unpack(credentials)
-    return int(uid)
 
 
 def unix_peer(connection: socket.socket) -> Peer:

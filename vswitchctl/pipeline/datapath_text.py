@@ -61,7 +61,7 @@ _PORT = re.compile(r"    (?P<device>\S+) (?P<ofport>\d+)/(?P<datapath_port>\d+):
 _GROUP = re.compile(r"(\w+)\(([^()]*)\)")
 _PART = re.compile(r"(\w+)=[^,/]*/([^,]*)")
 
-_HEADERS = {
+HEADERS = {
     ("eth", "src"): ("dl_src",),
     ("eth", "dst"): ("dl_dst",),
     ("ipv4", "src"): ("nw_src",),
@@ -188,7 +188,7 @@ def _header_masks(key: str) -> Iterator[tuple[str, str]]:
     """Yield the name and the mask of each header field that a megaflow matches with a mask."""
     for group, parts in _GROUP.findall(key):
         for part, mask in _PART.findall(parts):
-            for header in _HEADERS.get((group, part), ()):
+            for header in HEADERS.get((group, part), ()):
                 yield header, mask
 
 

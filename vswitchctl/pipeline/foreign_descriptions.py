@@ -14,12 +14,12 @@ _OWN_MEANING = ("reg", "metadata", "ct_mark")
 """The pipeline gives its own meaning to the fields whose names begin like this."""
 
 _PHRASES = {
-    "in_port": "out by the input port",
+    "in_port|IN_PORT": "out by the input port",
     "NORMAL": "switch normally",
     "FLOOD": "flood",
     "ALL": "out by all other ports",
     "LOCAL": "out by port LOCAL",
-    "CONTROLLER": "send to the controller",
+    "CONTROLLER(:65535)?": "send to the controller",
     r"CONTROLLER:(\d+)": r"send to the controller (max_len \1)",
     r"goto_table:(\d+)": r"then table \1",
     r"resubmit\(,(\d+)\)": r"look up the packet in table \1",
@@ -27,13 +27,14 @@ _PHRASES = {
     r"set_queue:(\d+)": r"use queue \1",
     "push_vlan:0x8100": "add a VLAN tag",
     "push_vlan:0x88a8": "add an 802.1ad tag",
-    "pop_vlan": "remove VLAN tag",
+    "pop_vlan|strip_vlan": "remove VLAN tag",
     "push_mpls:0x8847": "add an MPLS label",
     r"pop_mpls:(\w+)": r"remove an MPLS label (Ethertype \1)",
     "dec_ttl": "decrement TTL",
     "dec_mpls_ttl": "decrement MPLS TTL",
     r"mod_nw_ttl:(\d+)": r"set TTL to \1",
     r"set_mpls_ttl\((\d+)\)": r"set MPLS TTL to \1",
+    "--. Executing action set:": "run the action set",
     "clear_actions": "clear the action set",
     r"write_metadata:(\S+)": r"set metadata to \1",
     r"(?:set_field|load):(\S+)->(\S+?)(?:\[\])?": r"set \2 to \1",
@@ -43,7 +44,7 @@ _PHRASES = {
 _PATTERNS = tuple((re.compile(pattern), words) for pattern, words in _PHRASES.items())
 
 _NESTING = {"write_actions": "add to the action set", "clone": "a copy"}
-_SET_VLAN = re.compile(r"set_field:(0x\w+)->vlan_vid")
+_SET_VLAN = re.compile(r"set_field:(\w+)->vlan_vid")
 _VLAN_ID_MASK = 0xFFF
 
 

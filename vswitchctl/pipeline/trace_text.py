@@ -42,7 +42,7 @@ _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD
 """These tables only report or record a packet, so they are not part of the packet's path."""
 
 _MATCHED_FLOW = r"(?:(?P<match>.*), )?priority (?P<priority>\d+)(?:, cookie (?P<cookie>0x[0-9a-f]+))?"
-_RULE = re.compile(rf"^ *(?P<table>\d+)\. (?:(?P<miss>No match)\.|{_MATCHED_FLOW})")
+RULE = re.compile(rf"^ *(?P<table>\d+)\. (?:(?P<miss>No match)[.,]|{_MATCHED_FLOW})")
 """A pattern for a table lookup, such as ' 0. in_port=1, priority 100, cookie 0x76...' or '10. No match.'."""
 _BRIDGE = re.compile(r'^(?P<indent> *)bridge\("(?P<name>[^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
@@ -241,7 +241,7 @@ class _TraceParser:
     def read_line(self, line: str) -> None:
         text = line.strip()
         indent = len(line) - len(line.lstrip())
-        rule = _RULE.match(line)
+        rule = RULE.match(line)
         self._track_length_check(rule, text, indent)
         if self.is_oversized:
             return
@@ -340,16 +340,7 @@ class _TraceParser:
         level = self.levels[-1]
         level.step = len(self.steps)
         level.awaits_first_action = True
-        self.steps.append(
-            TraceStep(
-                bridge=level.bridge,
-                table=int(rule["table"]),
-                match=rule["match"] or "",
-                priority=None if rule["miss"] else int(rule["priority"]),
-                cookie=int(rule["cookie"] or "0", 16),
-                actions=(),
-            )
-        )
+        self.steps.append(step_of(level.bridge, rule))
         self.actions.append([])
 
     def _read_action(self, text: str, indent: int) -> None:
@@ -402,6 +393,18 @@ class _TraceParser:
         executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
+def step_of(bridge: str, rule: re.Match[str]) -> TraceStep:
+    """Return the lookup in a line that matches `RULE`, without its actions."""
+    return TraceStep(
+        bridge=bridge,
+        table=int(rule["table"]),
+        match=rule["match"] or "",
+        priority=None if rule["miss"] else int(rule["priority"]),
+        cookie=int(rule["cookie"] or "0", 16),
+        actions=(),
+    )
+
+
 def _is_lookup_in(rule: re.Match[str] | None, table_ids: frozenset[int]) -> bool:
     return rule is not None and int(rule["table"]) in table_ids
 
@@ -420,7 +423,7 @@ def parse_trace(text: str) -> Traced:
     ValueError if the text is not a trace.
     """
     first_section, *later_sections = _SECTION.split(f"\n{text}")
-    flow = _text_after("Flow: ", first_section)
+    flow = text_after("Flow: ", first_section)
     if flow is None:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
     port = re.search(r"in_port=(\d+)", flow)
@@ -428,13 +431,13 @@ def parse_trace(text: str) -> Traced:
     lookups, _, _ = first_section.partition("\nFinal flow:")
     for line in lookups.split("\n"):
         reader.read_line(line)
-    final = _text_after("Final flow: ", first_section) or "unchanged"
+    final = text_after("Final flow: ", first_section) or "unchanged"
     forks = _complete_forks(reader.forks, later_sections, flow)
     steps = [
         step._replace(actions=tuple(actions))
         for step, actions in zip(reader.steps, reader.actions, strict=True)
     ]
-    datapath_actions = _text_after("Datapath actions: ", first_section) or ""
+    datapath_actions = text_after("Datapath actions: ", first_section) or ""
     mirror = _MIRROR.search(first_section)
     return Traced(
         flow=flow,
@@ -455,7 +458,7 @@ def _complete_forks(points: list[_ForkPoint], sections: list[str], original_flow
     resumed_flows = []
     for heading, content in zip(headings, contents, strict=False):
         if "recirc" in heading:
-            resumed_flows.append(_text_after("Flow: ", content) or original_flow)
+            resumed_flows.append(text_after("Flow: ", content) or original_flow)
     # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
     return [
         Fork(bridge=point.bridge, table=point.table, flow=flow, step=point.step)
@@ -463,7 +466,7 @@ def _complete_forks(points: list[_ForkPoint], sections: list[str], original_flow
     ]
 
 
-def _text_after(word: str, text: str) -> str | None:
+def text_after(word: str, text: str) -> str | None:
     match = re.search(rf"^{word}(.*)$", text, re.MULTILINE)
     return match[1] if match else None
 

@@ -152,9 +152,7 @@ def _judge_trace(
 
 def _is_undecided(view: Document) -> bool:
     ways = filter(None, (view.get("forth"), view.get("back")))
-    return "controller of bridge" in view.get("detail", "") or any(
-        way["verdict"] == "unknown" for way in ways
-    )
+    return any(way["verdict"] == "unknown" for way in ways)
 
 
 def _is_client(document: Document, packet: Packet, view: Document) -> bool:

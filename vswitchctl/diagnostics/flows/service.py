@@ -6,6 +6,7 @@ import threading
 import weakref
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 
+from vswitchctl.diagnostics.flows.app_lines import AppLines
 from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.query import (
@@ -101,9 +102,10 @@ class FlowService:
             }
             # To measure traffic rates, wait and then read the flow counters a second time.
             threading.Event().wait(window)
+        lines = AppLines(names, lambda bridge: self._loop.at(bridge).openflow.datapath_id(bridge))
         selected = sort_and_paginate(self._find_flows(bridges, query, selection, last, among), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)
-        return map(viewer.view, selected)
+        return map(lines.add_to, map(viewer.view, selected))
 
     def _find_flows(
         self,

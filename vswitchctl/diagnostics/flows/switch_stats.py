@@ -9,6 +9,7 @@ from typing import Any
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.openflow.foreign_actions import foreign_action_text
 from vswitchctl.drivers.openflow.groups import Bucket
+from vswitchctl.drivers.openflow.port_config import read_down_ports
 from vswitchctl.drivers.openflow.ryu_stats import FlowSelection, read_stats
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.flow_structure import action_list
@@ -50,6 +51,7 @@ class SwitchStatsService:
         names = self._names()
         views = []
         for name, topology in _select(names, bridge):
+            down = self._loop.at(name).openflow.ask(name, read_down_ports)
             for number, counts in self._loop.at(name).openflow.counters(name, ()).ports.items():
                 view = PortCountersView(
                     topology=topology,
@@ -57,6 +59,7 @@ class SwitchStatsService:
                     number=number,
                     device=names.port_names.get((name, number), ""),
                     peer=names.port_peers.get((name, number), ""),
+                    down=number in down,
                     **counts._asdict(),
                 )
                 views.append(view)

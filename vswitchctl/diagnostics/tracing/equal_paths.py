@@ -7,7 +7,7 @@ other hashes, until it has passed every bucket of every group on its way.
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
 from itertools import pairwise
 
 from vswitchctl.diagnostics.tracing.path import Command, Walker
@@ -29,14 +29,14 @@ def trace_equal_paths(
 
     Together they cover every link of the equal paths, though not every combination of these links.
     """
-    walks: dict[tuple[tuple[str, int], ...], Walk] = {}
+    walks: dict[Hashable, Walk] = {}
     pending: deque[Hashes] = deque([{}])
     tried: list[Hashes] = [{}]
     explored = set[Lookup]()
     while pending:
         hashes = pending.popleft()
         walk = yield from create_walker(hashes).asking(bridge, port)
-        walks.setdefault(tuple(chosen_port(walk, number) for number in walk.choices), walk)
+        walks.setdefault(tuple(_outcome(walk, number) for number in walk.choices), walk)
         for number, choice in walk.choices.items():
             if lookup_of(walk, number) in explored:
                 continue
@@ -52,13 +52,13 @@ def trace_equal_paths(
 
 def count_equal_paths(walks: Sequence[Walk]) -> int:
     """Count the paths that the choices of the traced ones can be combined to."""
-    onward = defaultdict[Lookup, set[tuple[tuple[str, int], Lookup]]](set)
+    onward = defaultdict[Lookup, set[tuple[Hashable, Lookup]]](set)
     first = END
     for walk in walks:
         lookups = [*(lookup_of(walk, number) for number in walk.choices), END]
         first = lookups[0]
         for number, (lookup, following) in zip(walk.choices, pairwise(lookups), strict=True):
-            onward[lookup].add((chosen_port(walk, number), following))
+            onward[lookup].add((_outcome(walk, number), following))
     counts = {END: 1}
 
     def count_from(lookup: Lookup) -> int:
@@ -84,6 +84,10 @@ def lookup_of(walk: Walk, number: int) -> Lookup:
 
 def chosen_port(walk: Walk, number: int) -> tuple[str, int]:
     return walk.steps[number].bridge, walk.register(OUT_PORT, number)
+
+
+def _outcome(walk: Walk, number: int) -> Hashable:
+    return walk.choices[number].lookups or chosen_port(walk, number)
 
 
 def _note_equal_ports(walks: Sequence[Walk]) -> None:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from threading import Lock
 from typing import TypeVar
 
 from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.diagnostics.flows.app_lines import normal_match
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
@@ -24,7 +26,10 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.views.common import View
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import BridgeView, PortView
+from vswitchctl.model.views.switch_stats import PortCountersView
 from vswitchctl.model.views.trace import (
     LookupRequest,
     LookupView,
@@ -33,6 +38,8 @@ from vswitchctl.model.views.trace import (
     SwitchCommands,
 )
 from vswitchctl.pipeline.cookies import owners_of
+from vswitchctl.pipeline.datapath_text import Ports, parse_ports
+from vswitchctl.pipeline.trace_text import TraceStep
 
 API = "/api/v1"
 
@@ -54,10 +61,13 @@ class Hosts:
         peers: Peers | None,
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
+        flows: Callable[[FlowQuery], Iterable[FlowView]] | None = None,
+        ports: Callable[[str], Iterable[PortCountersView]] = lambda _: (),
     ) -> None:
         """Initialise the client with the local host's bridges. Remote bridges are loaded on demand.
 
-        `whole` is a function that reads the topologies of all hosts.
+        `whole` is a function that reads the topologies of all hosts. `flows` and `ports` read the local
+        switch. Without `flows`, a trace does not enter the bridges of a controller.
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
@@ -71,6 +81,11 @@ class Hosts:
         self._appctl = appctl
         self._peers = peers
         self._read_all_topologies = whole
+        self._flows = flows
+        self._ports = ports
+        self._down_ports: dict[str, set[int]] = {}
+        self._datapath_ports: dict[str, Ports] = {}
+        self._app_lines: dict[TraceStep, tuple[str, ...]] = {}
         self._lock = Lock()
         self._loaded_hosts: set[tuple[str, str]] = set()
         self._remote_host_by_bridge: dict[str, str] = {}
@@ -100,6 +115,48 @@ class Hosts:
         if isinstance(answer, UserError):
             raise answer
         return answer
+
+    def datapath_ports(self, bridge: str) -> dict[int, int]:
+        """Map the datapath ports of a controller's bridge to OpenFlow ports, if a trace may enter it."""
+        host = self.host_of(bridge)
+        if host not in self._datapath_ports and self._flows is not None:
+            with suppress(UserError):  # Allowance for 0.11.0: its daemon refuses this command.
+                self._datapath_ports[host] = parse_ports(self.appctl(bridge, "dpif/show"))
+        ports = self._datapath_ports.get(host, {})
+        return {number: port for (_, number), (owner, _, port) in ports.items() if owner == bridge}
+
+    def is_down(self, bridge: str, port: int) -> bool:
+        """Check the state of a port. A controller may set it down, which is not a fault."""
+        if bridge not in self._down_ports:
+            ports: Iterable[PortCountersView]
+            if host := self.host_of(bridge):
+                ports = self._request_views(
+                    host, "/flows/ports", PortCountersView, query=(("bridge", bridge),)
+                )
+            else:
+                ports = self._ports(bridge)
+            self._down_ports[bridge] = {view.number for view in ports if view.down}
+        return port in self._down_ports[bridge]
+
+    def installed_by(self, step: TraceStep) -> tuple[str, ...]:
+        """Return the lines of the app that has installed the flow of a step, if they are known."""
+        if step not in self._app_lines:
+            self._app_lines[step] = ()
+            with suppress(UserError):  # The match has a field that a flow query does not know.
+                for flow in self._overlapping_flows(step):
+                    if flow.priority == step.priority and normal_match(flow.match) == normal_match(
+                        step.match
+                    ):
+                        self._app_lines[step] = flow.installed_by
+        return self._app_lines[step]
+
+    def _overlapping_flows(self, step: TraceStep) -> Iterable[FlowView]:
+        table = str(step.table)
+        matches = (step.match,) if step.match else ()
+        if host := self.host_of(step.bridge):
+            query = ("bridge", step.bridge), ("table", table), *(("match", match) for match in matches)
+            return self._request_views(host, "/flows", FlowView, query=query)
+        return self._flows(FlowQuery(step.bridge, table, match=matches)) if self._flows else ()
 
     def host_of(self, bridge: str) -> str:
         """Return the remote host that has the bridge, or '' if the bridge is local."""
@@ -206,14 +263,16 @@ class Hosts:
             self._remote_host_by_bridge |= {view.name: host for view in ovs_bridges}
             self.names = self.names.beside(build_host_names(bridges, ports))
 
-    def _request_views(self, host: str, path: str, view: type[V], body: bytes = b"") -> list[V]:
+    def _request_views(
+        self, host: str, path: str, view: type[V], body: bytes = b"", query: tuple[tuple[str, str], ...] = ()
+    ) -> list[V]:
         if self._peers is None:
             raise UserError(
                 f"cannot follow the packet to host '{host}': this daemon does not know any other hosts"
             )
         headers = {"content-type": "application/json"} if body else {}
         question = PeerRequest(
-            f"{API}{path}", method="POST" if body else "GET", headers=headers, content=body
+            f"{API}{path}", query, method="POST" if body else "GET", headers=headers, content=body
         )
         return [view.model_validate_json(line) for line in self._peers.ask(host, question).lines()]
 

@@ -133,14 +133,14 @@ class Losses:
         for step in walk.way_to(last):
             crossing = walk.crossings.get(step)
             if crossing is not None:
-                yield from self._losses_at_crossing(crossing)
+                yield from self.at_crossing(crossing)
             yield from self._losses_at_hold(step)
             if step in new_nat_steps:
                 yield from self._losses_at_nat(step)
                 target_address, target_port = new_nat_steps[step].after
                 yield from self._losses_at_failed_target(step, target_address, target_port)
 
-    def _losses_at_crossing(self, crossing: Crossing) -> Iterator[Loss]:
+    def at_crossing(self, crossing: Crossing) -> Iterator[Loss]:
         """Yield the losses at both ports of a hop between two bridges."""
         exit_, far_bridge, far_port = crossing
         network = self._network(exit_)

@@ -27,7 +27,7 @@ from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.dhcp import link_local_address
-from vswitchctl.topology.queries.endpoint_routes import choose_source_address
+from vswitchctl.topology.queries.endpoint_routes import choose_source_address, find_route
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_owner
 from vswitchctl.topology.queries.routing import is_routed, routed_subnets, router_of, routers_of
 
@@ -211,6 +211,11 @@ def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: 
     # If the user has set the EtherType and no IP protocol, the frame needs only its MAC addresses.
     if "dl_type" in headers and not _is_ip_keyword(protocol):
         return _build_frame_headers(request, headers, source, to)
+    if headers == {"arp": ""} and request.to:
+        _, sender, target = _choose_addresses(request.model_copy(update={"version": 4}), {}, source, to)
+        route = find_route(source.topology, source.end, target)
+        next_hop = route.via if route else ""
+        headers = headers | {"arp_op": "1", "arp_spa": sender, "arp_tpa": next_hop or target}
     if protocol == "arp":
         return _build_arp_headers(headers, source)
     addresses = _choose_addresses(request, headers, source, to)

@@ -164,7 +164,7 @@ class _GatewaySearch(NamedTuple):
     candidates: Iterator[tuple[str, str]]
 
 
-class _PendingTrace(NamedTuple):
+class PendingTrace(NamedTuple):
     """A run of `ofproto/trace` that is still to be made.
 
     - `table` is the table in which the packet continues, or None if it enters through a port.
@@ -216,7 +216,7 @@ class Walker:
         self._cross = cross
         self._translations = translations
         self._walk = Walk()
-        self._pending: deque[_PendingTrace] = deque()
+        self._pending: deque[PendingTrace] = deque()
 
     def from_port(self, bridge: str, port: int) -> Walk:
         """Return the path of the packet when it enters through the given port. See `run_trace`."""
@@ -229,7 +229,7 @@ class Walker:
         output.
         """
         fields = {**self._packet.fields, "in_port": str(port)}
-        self._pending.append(_PendingTrace(bridge, flow_text(fields), table=None, after=-1))
+        self._pending.append(PendingTrace(bridge, flow_text(fields), table=None, after=-1))
         traces = 0
         # Recompute the limit in each iteration, because reaching another host adds more ports.
         while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
@@ -245,7 +245,7 @@ class Walker:
 
     def _continue_in(self, bridge: str, flow: str, table: int, after: int) -> None:
         """Queue a run that continues in a table, with the hash of the current run."""
-        self._pending.append(_PendingTrace(bridge, flow, table, after, entry_bridge=self._entry_bridge))
+        self._pending.append(PendingTrace(bridge, flow, table, after, entry_bridge=self._entry_bridge))
 
     def _reject_remote_switch(self, bridge: str) -> None:
         spec = self._names.bridges.get(bridge)
@@ -258,7 +258,7 @@ class Walker:
                 f"on the remote switch, run: ovs-appctl ofproto/trace {bridge} ...",
             )
 
-    def _process_trace(self, pending: _PendingTrace, text: str) -> None:
+    def _process_trace(self, pending: PendingTrace, text: str) -> None:
         try:
             traced = parse_trace(text)
         except ValueError as error:
@@ -386,7 +386,7 @@ class Walker:
         exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
         if self._cross_lan(_LanFrame(end, output, exit_, fields)):
             return True
-        if end not in self._names.bridges or end in self._names.controlled:
+        if end not in self._names.bridges or self._ends_at(end):
             self._walk.arrive(end, exit_, fields)
             return True
         peer = self._find_peer_port(output, end)
@@ -395,11 +395,15 @@ class Walker:
             if remote_bridge is not None:
                 fields["tun_id"] = hex(output.vni)
             self._pending.append(
-                _PendingTrace(
+                PendingTrace(
                     end, flow_text(fields), table=None, after=exit_.step, crossing=Crossing(exit_, end, peer)
                 )
             )
         return True
+
+    def _ends_at(self, bridge: str) -> bool:
+        """Check whether the path ends at a bridge, because vswitchctl cannot vouch for its flows."""
+        return bridge in self._names.controlled
 
     def _cross_lan(self, frame: _LanFrame) -> bool:
         """Follow a frame across the physical LAN to the uplinks of the other hosts.
@@ -446,7 +450,7 @@ class Walker:
             if port_bridge == bridge and end == uplink:
                 flow = flow_text({**frame.fields, "in_port": str(port), "vlan_tci": _vlan_tci(frame.output)})
                 crossing = Crossing(frame.exit, bridge, port)
-                self._pending.append(_PendingTrace(bridge, flow, None, frame.exit.step, crossing, search))
+                self._pending.append(PendingTrace(bridge, flow, None, frame.exit.step, crossing, search))
                 return True
         return False
 
@@ -597,7 +601,7 @@ def _vlan_tci(output: Output) -> str:
     return hex(0 if output.vid is None else VID_PRESENT | output.vid)
 
 
-def _build_trace_command(pending: _PendingTrace, packet_hash: int) -> Command:
+def _build_trace_command(pending: PendingTrace, packet_hash: int) -> Command:
     flow = f"{pending.flow},dp_hash={packet_hash:#x}"
     if pending.table is None:
         return "ofproto/trace", pending.bridge, flow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from ipaddress import ip_address, ip_interface
 from itertools import groupby
 
@@ -13,9 +13,12 @@ from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
 from vswitchctl.diagnostics.flows.service import FlowService
+from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
 from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
+from vswitchctl.diagnostics.tracing.controlled.report import controlled_hop, judge_stops, with_other_copies
+from vswitchctl.diagnostics.tracing.controlled.walker import ADDRESS_FIELDS, ControllerWalker
 from vswitchctl.diagnostics.tracing.dns_names import resolve_destination
 from vswitchctl.diagnostics.tracing.emulation import predict_on_linux_bridges, predict_way, with_round_trip
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
@@ -69,11 +72,13 @@ from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge, Uplink, link_name
 from vswitchctl.model.views.health import ReadHealth
+from vswitchctl.model.views.tokens import CALLER
 from vswitchctl.model.views.trace import EqualPath, Stage, TraceRequest, TraceView, Way
 from vswitchctl.pipeline.tables import ACL_TO, FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.dhcp import link_local_address
@@ -120,15 +125,25 @@ class TraceService:
         """
         owners = wait_for_first_pass(self._loop).desired.cookies
         faults = SiteFaults(self._loop.host, self._health, self._peers)
+        caller = CALLER.get()
+        # The flows and the files of a controller belong to the administrator.
+        flows = None if caller and caller.tenant else self._flows.flows
+        ports = SwitchStatsService(self._flows.names, self._loop).ports
         hosts = Hosts(
-            self._flows.names(), owners, self._appctl, self._peers, self._read_all_topologies, faults
+            self._flows.names(),
+            owners,
+            self._appctl,
+            self._peers,
+            self._read_all_topologies,
+            faults,
+            flows,
+            ports,
         )
         headers = parse_headers(request.packet)
         named_ends = [text for text in (request.source, request.to) if text and not address_of(text)]
         hosts.read_faults(*named_ends)
         hosts.load_host_of(request.source)
         entry = find_entry(hosts.names, request.source, headers.pop("in_port", ""))
-        refuse_controlled(entry)
         source = with_vlan_network(entry, headers)
         _check_source_mtu(source, request.size)
         request = with_forwarded_destination(request, headers, source, self._loop.host)
@@ -246,6 +261,8 @@ def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
     is_delivered = reply.verdict == "delivered"
     outcome = "the reply comes back" if is_delivered else f"the reply does not come back: {reply.sentence}"
     sentence = f"{forth.sentence}; {outcome}"
+    if is_delivered and reply.loop and not forth.loop:
+        sentence += f": {reply.sentence}"
     if reply.verdict == "unknown":
         sentence = f"{forth.sentence}; the fate of the reply is unknown: {reply.sentence}"
     if reply.fault is not None:
@@ -366,22 +383,41 @@ def _trace_reply_from_host(hosts: Hosts, packet: Packet, source: Sender, walk: W
 
 
 def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
+    _, asked_address = packet.addresses
+    arrived = walk.arrived.get(to.via or to.end, packet.fields)
     if walk.translations:
-        packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
+        packet = replace(packet, fields=arrived)
+    elif walk.controlled:
+        packet = replace(packet, fields=packet.fields | only_keys(arrived, ADDRESS_FIELDS))
+    is_controlled = to.bridge in hosts.names.controlled
     client_address, _ = packet.addresses
     goal = _build_goal(to, source)
     if to.is_endpoint:
-        next_hop = reply_destination_mac(to, client_address, source, packet)
+        try:
+            next_hop = reply_destination_mac(to, client_address, source, packet)
+        except UserError:
+            if not is_controlled:
+                raise
+            next_hop = arrived[
+                "dl_src"
+            ]  # The controller acts as a router that the topology does not declare.
     else:  # The reply comes from an exit host, which sends it to the router.
         next_hop = to.topology.gateway_mac(to.network)
         goal = goal._replace(apart="")
     answer = packet.build_reply(to, next_hop)
+    if is_controlled:
+        answer.fields.update(only_keys(arrived, ["dl_vlan"]))
     if isinstance(source.topology.nodes.get(source.end), Uplink):
         # The sender is on the LAN, so the reply reaches it through the uplink of any host.
         lans = hosts.names.lans.get(source.topology.name)
         uplinks = lans.uplinks_beside(source.end, source.network) if lans else frozenset()
         goal = Destination(goal.wanted | uplinks, end=True)
-    reply, _ = _trace_direction(hosts, answer, to, source.end, goal, request_walk=walk)
+    reply, back = _trace_direction(hosts, answer, to, source.end, goal, request_walk=walk)
+    if walk.controlled and reply.verdict == "delivered" and source.end in back.arrived:
+        sender, _ = Packet(back.arrived[source.end]).addresses
+        if ip_address(sender) != ip_address(asked_address):
+            sentence = f"it reaches {source.end} from the address {sender} instead of {asked_address}"
+            return reply.model_copy(update={"verdict": "elsewhere", "sentence": sentence})
     return reply
 
 
@@ -427,6 +463,8 @@ def _trace_paths(
     given_connection: GivenConnection | None,
 ) -> tuple[Way, Walk]:
     """Trace a packet from a port, and describe a path that drops it, or else the first of its equal paths."""
+    if source.bridge in hosts.names.controlled and not hosts.datapath_ports(source.bridge):
+        refuse_controlled(source)
     stopped_hosts: list[HostDown] = []
 
     def cross(node: str) -> HostNames:
@@ -440,11 +478,11 @@ def _trace_paths(
     translations = request_walk.translations if request_walk else ()
 
     def create_walker(hashes: Hashes) -> Walker:
-        return Walker(
-            hosts.appctl, hosts.names, packet, zone_states, given_connection, cross, translations, hashes
+        return ControllerWalker(
+            hosts, source, packet, zone_states, given_connection, cross, translations, hashes
         )
 
-    walks = run_trace(trace_equal_paths(create_walker, source.bridge, source.port), hosts.appctl)
+    walks = run_trace(trace_equal_paths(create_walker, source.bridge, source.port), cache(hosts.appctl))
     reports = [(_describe_walk(hosts, packet, source, to, goal, walk, stopped_hosts), walk) for walk in walks]
     prediction = predict_way(hosts.names, source, to, _delivering_paths(reports, goal))
     if len(reports) == 1:
@@ -468,17 +506,17 @@ def _trace_paths(
 
 def _delivering_paths(reports: Sequence[tuple[Way, Walk]], goal: Destination) -> Iterator[tuple[Walk, Exit]]:
     """Yield each path with its exit towards the receiver, unless the packet is lost on one of the paths."""
-    if any(way.verdict != "delivered" for way, _ in reports):
+    if any(way.verdict != "delivered" or way.loop for way, _ in reports):
         return
     for way, walk in reports:
         receivers = goal.wanted.intersection(way.reached) or way.reached
-        for end in receivers:
+        for end in walk.exits.keys() & receivers:
             yield walk, walk.exits[end][0]
 
 
 def _chosen_links(hosts: Hosts, walk: Walk) -> tuple[str, ...]:
     links = hosts.names.parallel_links
-    ports = (chosen_port(walk, number) for number in walk.choices)
+    ports = (chosen_port(walk, number) for number in walk.choices if number not in walk.controlled)
     return tuple(link_name(links[port]) for port in ports if port in links)
 
 
@@ -510,6 +548,12 @@ def _describe_walk(
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if forwarder and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
         decision = judge_at_forwarder(forwarder, source, to, walk, losses) or decision
+    if (
+        walk.controlled
+        and decision.verdict in ("dropped", "elsewhere")
+        and goal.wanted.isdisjoint(walk.reached)
+    ):
+        decision = judge_stops(hosts, walk, source, goal, losses) or decision
     may_need_stopped_host = decision.verdict in ("dropped", "elsewhere") or bool(walk.undecided)
     if stopped_hosts and may_need_stopped_host and decision.loss is None:
         raise stopped_hosts[0]
@@ -521,12 +565,18 @@ def _describe_walk(
     else:
         shown_steps = _steps_to_goal(walk, goal, arrived, decision.decided)
     stages = build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends)
-    return Way(
+    hops = (
+        controlled_hop(hosts, walk.controlled[number])
+        if number in walk.controlled
+        else judge.hop(walk.steps[number])
+        for number in shown_steps
+    )
+    way = Way(
         packet=flow_text(packet.fields),
         bridge=source.bridge,
         verdict=decision.verdict,
         sentence=decision.sentence,
-        hops=tuple(judge.hop(walk.steps[number]) for number in shown_steps),
+        hops=tuple(hops),
         decided=shown_steps.index(decision.decided) if decision.decided in shown_steps else None,
         reached=ends,
         states=tuple(
@@ -537,6 +587,7 @@ def _describe_walk(
         unresolved=without_duplicates(walk.unresolved),
         stages=with_hops(stages, walk, shown_steps),
     )
+    return with_other_copies(way, hosts, walk, shown_steps, packet.ip_version) if walk.controlled else way
 
 
 def _steps_to_goal(walk: Walk, goal: Destination, arrived: Iterable[str], decided: int | None) -> list[int]:
@@ -544,6 +595,8 @@ def _steps_to_goal(walk: Walk, goal: Destination, arrived: Iterable[str], decide
     for end in arrived:
         if end in goal.wanted:
             return walk.way_to(walk.reached[end])
+    if walk.controlled:
+        return walk.way_to(min(walk.reached.values(), default=0) if decided is None else decided)
     return _find_deciding_branch(walk, decided)
 
 
@@ -582,7 +635,18 @@ def _endpoint_across_router(walk: Walk, source: Sender, address: str) -> str:
     """Return the endpoint with IP address `address` if the packet came in through a router, or ''.
 
     Such a packet has passed NAT, or is an IPv6 packet from an uplink, which a router does not translate.
+    The flows of a controller can also give the packet an endpoint's address, as a load balancer does.
     """
+    for end, fields in walk.arrived.items():
+        interface = source.topology.interface(end)
+        is_controlled = walk.reached[end] in walk.controlled and end != source.end
+        if (
+            is_controlled
+            and interface
+            and address_of(address)
+            and Packet(fields).addresses[1] in interface.bare_ips
+        ):
+            return end
     if not walk.translations and source.is_endpoint:
         return ""
     version = 4 if walk.translations else 6

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from enum import IntEnum, auto
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.tracing.portless_nat import Obstacle
@@ -50,10 +51,35 @@ class Crossing(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """A bridge's choice among equal paths, by the hash that the packet got on `entry_bridge`."""
+    """A bridge's choice among equal paths, by the hash that the packet got on `entry_bridge`.
+
+    On the bridge of a controller, `lookups` tell the outcomes apart.
+    """
 
     entry_bridge: str
     buckets: int
+    lookups: tuple[TraceStep, ...] = ()
+
+
+class Ending(IntEnum):
+    """The ways in which a copy ends on the bridge of a controller, the most telling first."""
+
+    UNKNOWN = auto()
+    CONTROLLER = auto()
+    LOST = auto()
+    LOOP = auto()
+    DROPPED = auto()
+    IGNORED = auto()
+
+
+class Stop(NamedTuple):
+    """The end of a copy, with the `receiver` that ignores it or the `crossing` on which it is lost."""
+
+    ending: Ending
+    step: int
+    reason: str = ""
+    receiver: str = ""
+    crossing: Crossing | None = None
 
 
 @dataclass
@@ -76,6 +102,10 @@ class Walk:
     - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
     - `undecided` maps an uplink to the reason why the trace cannot tell which host receives the frame next.
     - `choices` has the steps that choose among equal paths, and `equal_ports` has all of their options.
+    - `controlled` has the lookups on the bridges of a controller. Their items in `steps` have only the bridge
+      and the entering packet, so that nothing takes their tables, registers or cookies for ours.
+    - `stops` lists the copies that end on such bridges, and `forwarded` has the step, the next bridge and the
+      packet of those that cross a link.
     - `obstacle` is set if the path ends at a limit of NAT.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
     """
@@ -98,6 +128,9 @@ class Walk:
     undecided: dict[str, str] = field(default_factory=dict)
     choices: dict[int, Choice] = field(default_factory=dict)
     equal_ports: dict[int, set[tuple[str, int]]] = field(default_factory=dict)
+    controlled: dict[int, TraceStep] = field(default_factory=dict)
+    stops: list[Stop] = field(default_factory=list)
+    forwarded: list[tuple[int, tuple[str, str]]] = field(default_factory=list)
     obstacle: Obstacle | None = None
     is_cut_off: bool = False
 

@@ -38,6 +38,17 @@ def unblock_ports(channel: Channel, numbers: Collection[int]) -> dict[int, Unblo
     return unblocked
 
 
+def read_down_ports(channel: Channel) -> set[int]:
+    """Return the ports that are set down or have no carrier."""
+    down = set()
+    for body in request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports"):
+        for head in record_heads(body, _PORT, "ofp_port", length_index=1):
+            number, *_, config, state = _PORT.unpack(head)
+            if config & ofp.OFPPC_PORT_DOWN or state & ofp.OFPPS_LINK_DOWN:
+                down.add(number)
+    return down
+
+
 def _clear(channel: Channel, number: int, mac: bytes) -> str:
     xid, barrier_xid = channel.reserve(2)
     mask = sum(BLOCKING_SETTINGS)

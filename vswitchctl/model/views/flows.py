@@ -74,6 +74,13 @@ class FlowView(OnHost):
             "belongs to. Null if the location is unknown."
         ),
     )
+    installed_by: tuple[str, ...] = Field(
+        (),
+        description=(
+            "The line of the app that has sent the flow and the lines of its callers, as 'file:line'. Empty "
+            "unless the app is running under `app run`."
+        ),
+    )
     packets: int = 0
     bytes: int = 0
     packets_per_second: float | None = Field(

@@ -42,6 +42,7 @@ class PortCountersView(OnHost):
     number: int = Field(description="The OpenFlow port number.")
     device: str
     peer: str = Field("", description="The interface or the node that the port is linked to.")
+    down: bool = Field(False, description="True if the port is set down or has no carrier.")
     rx_packets: int
     tx_packets: int
     rx_bytes: int

@@ -10,6 +10,7 @@ from pydantic import Field, model_validator
 
 from vswitchctl.model.views.common import OnHost, RequestBody, View
 from vswitchctl.model.views.history import TraceHistory
+from vswitchctl.runtime.app_lines import lines_suffix
 
 Protocol = Literal["icmp", "tcp", "udp", "sctp", "any"]
 
@@ -117,6 +118,18 @@ class Hop(View):
             "matches, this field gives the location of the topology object that handles the packet."
         ),
     )
+    installed_by: tuple[str, ...] = Field(
+        (),
+        description=(
+            "The line of the app that has sent the flow and the lines of its callers, as 'file:line'. Empty "
+            "unless the app is running under `app run`."
+        ),
+    )
+
+    @property
+    def summary(self) -> str:
+        priority = "" if self.priority is None else f", priority {self.priority}"
+        return f"{self.bridge}, table {self.table}{priority}: {self.words}{lines_suffix(self.installed_by)}"
 
 
 Verdict = Literal["delivered", "blocked", "rejected", "dropped", "answered", "elsewhere", "unknown"]
@@ -234,7 +247,7 @@ class Way(View):
     )
     bridge: str
     verdict: Verdict = Field(
-        description="The fate of the packet. `unknown` means that the trace cannot follow one of the actions."
+        description="The fate of the packet. It is `unknown` at a controller or at an unknown action."
     )
     sentence: str
     hops: tuple[Hop, ...]
@@ -269,6 +282,14 @@ class Way(View):
         None,
         description="The delay, rate and loss in this direction, if the packet crosses an emulated link.",
     )
+    other_hops: tuple[Hop, ...] = Field(
+        (), description="The further flows of a user's controller that copies of the packet match."
+    )
+    to_controller: bool = Field(False, description="True if a user's controller gets the packet or a copy.")
+    loop: tuple[str, ...] = Field(
+        (), description="The bridges of a loop in which the packet or a copy circles."
+    )
+    note: str = Field("", description="What else the packet needs that the trace has not checked.")
 
 
 class TraceView(View):
@@ -307,6 +328,7 @@ _FLOW = r"[a-z]\w*[=,]\S+"
 HARMLESS: Final = {
     "ofproto/trace": (_BRIDGE, _FLOW),
     "ofproto/trace-packet-out": (_BRIDGE, _FLOW, r"resubmit\(,\d{1,3}\)"),
+    "dpif/show": (),
     "dpctl/dump-conntrack": (r"(netdev|system)@ovs-(netdev|system)", r"zone=\d{1,5}"),
 }
 """The ovs-vswitchd(8) commands that a trace may run, with a regular expression for each argument.
@@ -318,7 +340,7 @@ Other arguments, such as `-generate` or packet data, are forbidden because they 
 class SwitchCommand(RequestBody):
     """A read-only Open vSwitch command that is run on a host to trace a packet."""
 
-    command: Literal["ofproto/trace", "ofproto/trace-packet-out", "dpctl/dump-conntrack"]
+    command: Literal["ofproto/trace", "ofproto/trace-packet-out", "dpctl/dump-conntrack", "dpif/show"]
     arguments: tuple[str, ...]
 
     @model_validator(mode="after")

@@ -43,3 +43,8 @@ export function formatBytes(bytes: number): string {
 export function formatTime(time: string | number | Date): string {
   return TIME_FORMAT.format(new Date(time));
 }
+
+/** Join the line of an app that has sent a flow with the lines of its callers. */
+export function formatCalls(lines: string[] = []): string {
+  return lines.join(", called from ");
+}

@@ -7,6 +7,7 @@ from functools import cache
 from itertools import groupby
 from typing import Final
 
+from vswitchctl.diagnostics.tracing.controlled.report import controlled_hop
 from vswitchctl.diagnostics.tracing.feature_hooks import (
     StageDefinition,
     StageSteps,
@@ -35,6 +36,8 @@ def bridge_stages(context: Context, visit: Visit, sender: str) -> Iterator[Stage
 
 
 def _definition_at(context: Context, number: int) -> StageDefinition:
+    if number in context.walk.controlled:
+        return _CONTROLLED
     step = context.walk.steps[number]
     return _FOREIGN_FLOW if is_foreign(step) else _definitions_by_table().get(step.table, _SWITCHING)
 
@@ -54,6 +57,12 @@ def _foreign_flow_stages(context: Context, steps: StageSteps) -> Iterator[Stage]
         place = context.place(context.walk.steps[steps.numbers[0]].bridge)
         text = f"a flow that vswitchctl did not install handles the packet on {place}"
         yield context.stage_at("foreign-flow", steps.numbers[0], text)
+
+
+def _controlled_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    for number in steps.numbers:
+        hop = controlled_hop(context.hosts, context.walk.controlled[number])
+        yield context.stage_at("switch", number, hop.summary)
 
 
 def _switching_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
@@ -79,5 +88,6 @@ def _describe_choice(context: Context, number: int) -> str:
     return f"{place} shares the connections among equal paths, through {list_some(sorted(neighbours))}"
 
 
+_CONTROLLED: Final = StageDefinition("switch", (), _controlled_stages)
 _FOREIGN_FLOW: Final = StageDefinition("foreign-flow", (), _foreign_flow_stages)
 _SWITCHING: Final = StageDefinition("switch", (), _switching_stages)

@@ -16,6 +16,7 @@ from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
+from vswitchctl.topology.queries.controllers import controlled_bridges
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,8 @@ class Context:
 
     def network(self, step: int) -> str:
         """Return the network that the packet is in after a step, or '' if it is in no network."""
+        if step in self.walk.controlled:
+            return controlled_bridges(self.topology)[self.walk.steps[step].bridge].network or ""
         return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
 
     def receiver(self, step: int) -> str:

@@ -35,13 +35,16 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     stages = [*_source_stages(context, visits), *_path_stages(context, visits)]
     if decision.loss is not None:
         stages += _loss_stages(context, decision.loss)
+    elif decision.decided in walk.controlled and decision.verdict != "answered":
+        return *stages[:-1], stages[-1].model_copy(update={"stops": decision.verdict != "unknown"})
     elif decision.verdict == "unknown":
         return *stages, context.stage_at("switch", last_step, decision.sentence)
     elif decision.verdict in ("delivered", "elsewhere") and len(ends) > 1:
         stages = [*_shared_stages(context, visits, ends), _multiple_receivers_stage(context, to, ends)]
     elif decision.verdict in ("delivered", "elsewhere", "answered"):
         end = ends[0] if ends else ""
-        if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
+        can_have_acl = context.topology.interface(end) and last_step not in walk.controlled
+        if can_have_acl and not any(stage.kind == "inbound-acl" for stage in stages):
             # Add the "no ACL" entry explicitly, because a flooded packet can skip the ACL tables.
             stages.append(context.stage("inbound-acl", walk.steps[last_step].bridge, f"no ACL on {end}"))
         stages += _arrival_stages(context, last_step, to, end)

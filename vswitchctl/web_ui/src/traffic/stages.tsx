@@ -14,7 +14,7 @@ import {
 } from "lucide-preact";
 import type { Schemas } from "../api/client";
 import { objectLinks, SourceLink } from "../components";
-import { count } from "../format";
+import { count, formatCalls } from "../format";
 import { ChangeRuleButton } from "../forms";
 import { interfaces } from "../state/inventory";
 
@@ -39,6 +39,26 @@ const KINDS: Record<string, [string, typeof Send]> = {
 function AclLinks({ topology, entity }: { topology: string; entity: string }) {
   const nic = interfaces.data.value?.find((other) => `${other.topology}/${other.entity}` === entity);
   return <span>{objectLinks("acl", topology, nic?.acls ?? [])}</span>;
+}
+
+function Flows({ hops, noun }: { hops: Schemas["Hop"][]; noun: string }) {
+  if (!hops.length) return null;
+  return (
+    <details>
+      <summary>{count(hops.length, noun)}</summary>
+      <ul class="mono">
+        {hops.map((hop) => (
+          <li>
+            <b>
+              {hop.bridge} {hop.table}
+            </b>{" "}
+            {hop.words}
+            {hop.installed_by?.length > 0 && ` (${formatCalls(hop.installed_by)})`}
+          </li>
+        ))}
+      </ul>
+    </details>
+  );
 }
 
 export function Stages({
@@ -78,21 +98,9 @@ export function Stages({
               )}
             </div>
             <p>{fault?.reason ?? stage.text.replace(` (${stage.source})`, "")}</p>
-            {hops.length > 0 && (
-              <details>
-                <summary>{count(hops.length, "flow")}</summary>
-                <ul class="mono">
-                  {hops.map((hop) => (
-                    <li>
-                      <b>
-                        {hop.bridge} {hop.table}
-                      </b>{" "}
-                      {hop.words}
-                    </li>
-                  ))}
-                </ul>
-              </details>
-            )}
+            <Flows hops={hops} noun="flow" />
+            {stage.kind === "source" && way.note && <p class="soft">{way.note}</p>}
+            {stage === way.stages.at(-1) && <Flows hops={way.other_hops ?? []} noun="other matching flow" />}
           </li>
         );
       })}

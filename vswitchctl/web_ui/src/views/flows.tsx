@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { Badge, type Column, Dialog, Facts, Notice, SourceLink, Table, View } from "../components";
-import { formatBytes, formatNumber, formatRate } from "../format";
+import { formatBytes, formatCalls, formatNumber, formatRate } from "../format";
 import { type Flow, flowKey, type FlowPage, PAGE_SIZE, useFlows } from "../state/flows";
 import { route } from "../state/router";
 import { FlowFilters } from "./flow_filters";
@@ -23,9 +23,10 @@ const COLUMNS: Column<Flow>[] = [
   {
     title: "Match and actions",
     value: (flow) => flow.words,
-    render: ({ drift, words }) => (
+    render: ({ drift, words, installed_by }) => (
       <>
         {drift && <Badge tone="warn">{drift}</Badge>} {words}
+        {installed_by?.length > 0 && <span class="soft"> ({formatCalls(installed_by)})</span>}
       </>
     ),
     width: 5,
@@ -76,6 +77,7 @@ function FlowDialog({ flow, onClose }: { flow: Flow; onClose: () => void }) {
           ["Cookie", <code>{flow.cookie}</code>],
           ["Object", flow.rule ? `${flow.entity}, rule ${flow.rule}` : flow.entity],
           ["Declared in", flow.source && <SourceLink topology={topology} source={flow.source} />],
+          ["Installed by", formatCalls(flow.installed_by)],
           ["Packets", `${formatNumber(flow.packets)}${packetRate}`],
           ["Bytes", formatNumber(flow.bytes)],
           ["Flags", flow.flags?.join(", ")],

@@ -1,0 +1,140 @@
+"""Follow every copy of a packet through the bridges of a user's controller."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import replace
+from graphlib import CycleError, TopologicalSorter
+from typing import Any
+
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.equal_paths import lookup_of
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.path import PendingTrace, Walker
+from vswitchctl.diagnostics.tracing.translations import TRANSLATED_FIELDS
+from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Ending, Exit, Stop, Walk
+from vswitchctl.pipeline.controller_trace import Handling, parse_handling
+from vswitchctl.pipeline.field_text import parse_pairs
+from vswitchctl.pipeline.trace_text import Output, TraceStep, flow_text
+from vswitchctl.runtime.differences import only_keys, without_keys
+
+ADDRESS_FIELDS = TRANSLATED_FIELDS | {"ipv6_src", "ipv6_dst"}
+
+_LOCAL = 0xFFFE
+"""A flood includes the bridge's own port (OFPP_LOCAL), which leads to no endpoint."""
+
+
+class ControllerWalker(Walker):
+    """A `Walker` that does not stop at the bridges of a controller."""
+
+    def __init__(self, hosts: Hosts, source: Sender, *arguments: Any) -> None:
+        super().__init__(hosts.appctl, hosts.names, *arguments)
+        self._hosts = hosts
+        self._topology = source.topology
+        self._losses = Losses(hosts, source, self._walk, self._packet.size, self._packet.ip_version)
+        self._runs: dict[tuple[str, frozenset[tuple[str, str]]], PendingTrace] = {}
+
+    def _ends_at(self, bridge: str) -> bool:
+        return bridge in self._names.controlled and not self._hosts.datapath_ports(bridge)
+
+    def _process_trace(self, pending: PendingTrace, text: str) -> None:
+        if pending.bridge not in self._names.controlled:
+            if pending.after in self._walk.controlled:  # Conntrack sees what the controller's flows have set.
+                rewritten = only_keys(parse_pairs(pending.flow), ADDRESS_FIELDS)
+                self._packet = replace(self._packet, fields=self._packet.fields | rewritten)
+            super()._process_trace(pending, text)
+            return
+        handling = parse_handling(pending.bridge, text)
+        last = self._record_lookups(pending, handling)
+        if self._hosts.is_down(pending.bridge, int(parse_pairs(pending.flow)["in_port"])):
+            self._stop(Ending.LOST, last, "the input port is down")
+            return
+        ports = self._hosts.datapath_ports(pending.bridge)
+        copies = [
+            (ports.get(port, 0), fields) for port, fields in handling.copies if ports.get(port) != _LOCAL
+        ]
+        for port, fields in copies:
+            self._follow_copy(Exit(pending.bridge, port, last, tag=0, destination=""), fields)
+        if handling.unknown:
+            self._stop(Ending.UNKNOWN, last, f"the action {handling.unknown}")
+        elif handling.to_controller:
+            self._stop(Ending.CONTROLLER, last)
+        elif not copies:
+            self._stop(Ending.DROPPED, last, handling.drop_reason)
+
+    def _stop(self, ending: Ending, step: int, reason: str = "") -> None:
+        self._walk.stops.append(Stop(ending, step, reason))
+
+    def _record_lookups(self, pending: PendingTrace, handling: Handling) -> int:
+        """Add the lookups of a run to the path, and return the index of the last one."""
+        walk = self._walk
+        if pending.crossing is not None:
+            walk.crossings[len(walk.steps)] = pending.crossing
+        walk.controlled.update(enumerate(handling.steps, len(walk.steps)))
+        blank = TraceStep(pending.bridge, table=0, match=pending.flow, priority=None, cookie=0, actions=())
+        self._append_steps([blank] * len(handling.steps), pending.after)
+        last = len(walk.steps) - 1
+        if handling.hashes > 1:
+            walk.choices[last] = Choice(pending.bridge, handling.hashes, tuple(handling.steps))
+        return last
+
+    def _follow_copy(self, exit_: Exit, fields: dict[str, str]) -> None:
+        end = self._names.port_peers.get((exit_.bridge, exit_.port))
+        if end is None:
+            self._stop(Ending.UNKNOWN, exit_.step, "a port that the topology does not declare")
+        elif end in self._names.bridges:
+            self._cross_link(exit_, end, fields)
+        elif self._hosts.is_down(exit_.bridge, exit_.port):
+            self._stop(Ending.DROPPED, exit_.step, f"the port to {end} is down")
+        elif mismatch := self._find_mismatch(end, fields):
+            self._walk.stops.append(Stop(Ending.IGNORED, exit_.step, mismatch, end))
+        else:
+            self._walk.arrive(end, exit_, fields)
+
+    def _find_mismatch(self, end: str, fields: dict[str, str]) -> str:
+        """Return the header for which an endpoint discards a frame, or ''."""
+        mac = fields["dl_dst"]
+        is_multicast = int(mac[:2], 16) & 1
+        if not is_multicast and mac != self._topology.endpoint_mac(end):
+            return f"the destination MAC address {mac}"
+        if fields.get("dl_vlan", "0") != "0" and "dl_vlan" not in self._packet.fields:
+            return f"the VLAN tag {fields['dl_vlan']}"
+        own = self._topology.endpoints()[end].bare_ips
+        _, original = self._packet.addresses
+        _, address = replace(self._packet, fields=fields).addresses
+        return f"the destination address {address}" if original in own and address not in own else ""
+
+    def _cross_link(self, exit_: Exit, bridge: str, fields: dict[str, str]) -> None:
+        port = self._find_peer_port(Output(exit_.bridge, exit_.port, None, exit_.step), bridge)
+        if port is None:
+            self._stop(Ending.DROPPED, exit_.step, f"the link has no port on bridge {bridge}")
+            return
+        crossing = Crossing(exit_, bridge, port)
+        if any(self._losses.at_crossing(crossing)):  # A failed link also breaks a loop.
+            self._walk.stops.append(Stop(Ending.LOST, exit_.step, crossing=crossing))
+            return
+        if self._hosts.is_down(exit_.bridge, exit_.port):
+            self._stop(Ending.LOST, exit_.step, f"the port to {bridge} is down")
+            return
+        fields = fields | {"in_port": str(port)}
+        # A copy that enters a port again is not traced again, even if its TTL has fallen.
+        state = bridge, frozenset(without_keys(fields, ["nw_ttl"]).items())
+        if state not in self._runs:
+            self._runs[state] = PendingTrace(bridge, flow_text(fields), None, exit_.step, crossing)
+            self._pending.append(self._runs[state])
+        self._walk.forwarded.append((exit_.step, (bridge, self._runs[state].flow)))
+
+
+def find_loop(walk: Walk) -> list[int]:
+    """Return the steps that send a copy around one loop, in order, or nothing if there is none."""
+    step_of_run = {lookup_of(walk, number): number for number in walk.controlled}
+    senders = defaultdict[int, list[int]](list)
+    for step, run in walk.forwarded:
+        if run in step_of_run:
+            senders[step_of_run[run]].append(step)
+    try:
+        TopologicalSorter(senders).prepare()
+    except CycleError as error:
+        return list(error.args[1][:-1])
+    return []

@@ -1,0 +1,122 @@
+"""Parse the output of `ofproto/trace` for a bridge of a user's controller.
+
+The lookups do not list the ports of FLOOD or NORMAL, or the headers of each copy, so these come from the
+datapath actions (format_odp_action in lib/odp-util.c).
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from vswitchctl.pipeline.datapath_text import HEADERS
+from vswitchctl.pipeline.field_text import parse_pairs
+from vswitchctl.pipeline.flow_descriptions import split_actions
+from vswitchctl.pipeline.trace_text import RULE, TraceStep, headers, step_of, text_after
+from vswitchctl.runtime.differences import only_keys, without_keys
+
+_TAG = ("dl_vlan", "dl_vlan_pcp")
+_HASH_MASK = re.compile(r"^Megaflow: .*dp_hash=\w+/(\w+)", re.MULTILINE)
+_PUSH_VLAN = re.compile(r"push_vlan\((?:tpid=\w+,)?vid=(\d+),pcp=(\d)\)")
+_SET = re.compile(r"set\((\w+)\((.*)\)\)")
+_WITHOUT_EFFECT = re.compile(r"drop|meter\(|set\(skb_|.*\bsFlow\(")
+_MAX_HASHES = 256
+"""A select group tells at most this many hashes apart (ofproto/ofproto-dpif.c)."""
+
+_REASONS = {
+    "Nonexistent output port": "the output port does not exist",
+    "skipping output to input port": "the output port is the input port, which needs the port IN_PORT",
+    "OFPPC_NO_FWD": "the controller has blocked the output port",
+    "no live bucket": "the group has no live bucket",
+    "Translation failed": "the lookups in its tables do not end",
+    "No match.": "no flow matches the packet",
+}
+"""The reason for a drop, by the remark that reveals it (ofproto/ofproto-dpif-xlate.c)."""
+
+
+@dataclass
+class Handling:
+    """The lookups and the results of one packet on one bridge.
+
+    - `unknown` is the datapath action at which the parser has stopped, if any.
+    - `hashes` is the number of hashes that its select groups tell apart.
+    - `copies` has the datapath port and the headers of each copy that leaves.
+    """
+
+    steps: list[TraceStep]
+    hashes: int
+    drop_reason: str
+    copies: list[tuple[int, dict[str, str]]] = field(default_factory=list)
+    to_controller: bool = False
+    unknown: str = ""
+
+
+def parse_handling(bridge: str, text: str) -> Handling:
+    hash_mask = _HASH_MASK.search(text)
+    reasons = (reason for remark, reason in _REASONS.items() if remark in text)
+    handling = Handling(
+        steps=_parse_lookups(bridge, text) or [TraceStep(bridge, 0, "", None, 0, ())],
+        hashes=min(int(hash_mask[1], 0) + 1, _MAX_HASHES) if hash_mask else 1,
+        drop_reason=next(reasons, "the flow sends the packet to no link"),
+    )
+    flow = text_after("Flow: ", text) or ""
+    actions = text_after("Datapath actions: ", text) or "?"
+    _execute(handling, actions, headers(flow) | only_keys(parse_pairs(flow), _TAG))
+    return handling
+
+
+def _parse_lookups(bridge: str, text: str) -> list[TraceStep]:
+    steps: list[TraceStep] = []
+    step_by_indent: dict[int, int] = {}
+    for line in text.partition("\nFinal flow:")[0].splitlines():
+        action = line.strip()
+        if rule := RULE.match(line):
+            steps.append(step_of(bridge, rule))
+        elif action.startswith("bridge(") and steps:  # Another program has added a patch port.
+            break
+        elif steps and action and not action.startswith(("->", ">>")):
+            # After a resubmit, the actions of the calling flow continue at their earlier indentation.
+            indent = line.index(action)
+            if not steps[-1].actions:
+                step_by_indent[indent] = len(steps) - 1
+            number = step_by_indent.get(indent, len(steps) - 1)
+            steps[number] = steps[number]._replace(actions=(*steps[number].actions, action))
+    return steps
+
+
+def _execute(handling: Handling, actions: str, fields: dict[str, str]) -> None:
+    for action in split_actions(actions):
+        if action.isdecimal():
+            handling.copies.append((int(action), fields))
+        elif action.startswith("clone("):
+            _execute(handling, action.removeprefix("clone(").removesuffix(")"), fields)
+        elif action.startswith(("userspace(", "sample(")) and "controller(" in action:
+            handling.to_controller = True
+        elif rewritten := _rewrite(action, fields):
+            fields = rewritten
+        elif not _WITHOUT_EFFECT.match(action):
+            handling.unknown = action
+            return
+
+
+def _rewrite(action: str, fields: dict[str, str]) -> dict[str, str] | None:
+    """Return the headers after an action, or None unless it is a known change of headers."""
+    if action == "pop_vlan":
+        return without_keys(fields, _TAG)
+    tag = _PUSH_VLAN.fullmatch(action)
+    if tag and "dl_vlan" not in fields:
+        return fields | dict(zip(_TAG, tag.groups(), strict=True))
+    assignment = _SET.fullmatch(action)
+    if assignment is None:
+        return None
+    changed = dict(fields)
+    for part, text in parse_pairs(assignment[2]).items():
+        value, _, mask = text.partition("/")
+        names = fields.keys() & HEADERS.get((assignment[1], part), ())
+        if part in ("tos", "tclass") and mask == "0xfc":
+            changed["nw_tos"] = str(int(value, 0) & 0xFC)
+        elif names and not mask:
+            changed[names.pop()] = value
+        else:
+            return None
+    return changed

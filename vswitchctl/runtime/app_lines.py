@@ -1,0 +1,24 @@
+"""Name the socket on which `app run` lists the lines that have sent its flows, and format such lines."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+
+from vswitchctl.runtime.time_scale import scaled
+
+TIMEOUT = scaled(2.0)
+
+
+def socket_name(controller: str) -> str:
+    """Return the abstract Unix socket on which the apps at a controller's address list their flows."""
+    return f"\0vswitchctl-app-{hashlib.sha256(controller.encode()).hexdigest()}"
+
+
+def describe_lines(lines: Sequence[str]) -> str:
+    return ", called from ".join(lines)
+
+
+def lines_suffix(lines: Sequence[str]) -> str:
+    """Return a text such as ' (app.py:12, called from app.py:25)', or '' without lines."""
+    return f" ({describe_lines(lines)})" if lines else ""
