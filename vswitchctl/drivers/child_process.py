@@ -23,7 +23,7 @@ class Children(ExitStack):
     def start(
         self, module: list[str], env: Mapping[str, str] = os.environ, **options: Any
     ) -> subprocess.Popen[str]:
-        """Run a Python module with its arguments. The options are those of Popen."""
+        """Run a Python module with its arguments, and pass the options to Popen."""
         if not self._mark:
             self._mark = f"STARTED_BY_{secrets.token_hex(8)}"
             self.callback(self._kill_detached)
