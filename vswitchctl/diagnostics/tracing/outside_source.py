@@ -97,7 +97,7 @@ def _find_holders(intent: Intent, address: str) -> list[str]:
 
 
 def _find_target(intent: Intent, to: str | None) -> Sender | None:
-    """Return the endpoint that the destination names, or the only one that has its address."""
+    """Return the endpoint that the destination gives by its name or by a unique address."""
     if to is None:
         return None
     names = _find_holders(intent, address_of(to)) if address_of(to) else [to]

@@ -26,7 +26,7 @@ class TraceRequest(RequestBody):
             "The source of the packet. Give an interface such as 'web1:eth0', a node that has one "
             "interface, an uplink, a VM as NETWORK/DOMAIN, a Linux bridge, or the device of a port. You "
             "can also give a bridge if `packet` sets in_port. To select a topology, put TOPOLOGY/ before "
-            "the name."
+            "the name. For a packet from elsewhere, give 'host' or an IP address that no endpoint has."
         )
     )
     to: str | None = Field(
