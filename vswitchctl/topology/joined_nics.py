@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from ipaddress import ip_address, ip_network
 from typing import Final
 
 from vswitchctl.model.document.assigned_addresses import split_entry
@@ -35,7 +36,7 @@ from vswitchctl.runtime.memo import Latest, function_cache, same
 from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.change_set import flat_sources
 from vswitchctl.topology.object_reuse import SectionReuse
-from vswitchctl.topology.queries.assigned_addresses import assignees
+from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics, assignees
 from vswitchctl.topology.queries.joining_vms import JoiningBridges, interface_settings
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
@@ -283,9 +284,40 @@ class _JoinedNicCollector:
     def collect(self, members: list[JoinedNic], names: _NameHolders) -> None:
         """Add the NICs of `members` that follow the collected ones."""
         self._domain_by_name = names
-        for member in members[len(self.members) :]:
-            self._add(member)
+        new_members = members[len(self.members) :]
+        outdated = {member for member in new_members if self._find_lost_addresses(member)}
+        assigned = assigned_to_nics(self._declared, members) if outdated else {}
+        for member in new_members:
+            if member in outdated:
+                own_addresses = assigned.get((member.domain, member.mac), ())
+                self._add(self._replace_lost_addresses(member, own_addresses))
+            else:
+                self._add(member)
         self.members = members
+
+    def _find_lost_addresses(self, member: JoinedNic) -> dict[str, str]:
+        """Map each address in a NIC's row that the file assigns to another VM to the name of that VM."""
+        lost = {}
+        for text in member.ip.split():
+            entry = self._assignees.get((member.network, strip_prefix_length(text)))
+            if entry is not None:
+                assignee, _mac = split_entry(entry)
+                if assignee != member.domain_name:
+                    lost[text] = assignee
+        return lost
+
+    def _replace_lost_addresses(self, member: JoinedNic, own_addresses: Iterable[str]) -> JoinedNic:
+        """Keep a NIC plugged until its host rewrites the row, because a refusal ends all its connections.
+
+        A NIC that would have no address is left to be refused, as port security would let it use any.
+        """
+        lost = self._find_lost_addresses(member)
+        usable = {strip_prefix_length(text): text for text in member.ip.split() if text not in lost}
+        for address in own_addresses:
+            for subnet in map(ip_network, self._declared.networks[member.network].subnets):
+                if ip_address(address) in subnet:
+                    usable[address] = f"{address}/{subnet.prefixlen}"
+        return member._replace(ip=" ".join(usable.values())) if usable else member
 
     def _add(self, member: JoinedNic) -> None:
         """Add a NIC from libvirt to the topology, or record why the NIC is rejected.
@@ -410,16 +442,13 @@ class _JoinedNicCollector:
             yield f"the network has no port group '{group_name}'; {remedy}"
         if self._choose_bridge(member) is None:
             yield f"host '{member.host}' has no bridge in this topology; add a bridge for the host"
+        for text, assignee in self._find_lost_addresses(member).items():
+            yield (
+                f"the NIC's IP address {text} is assigned to VM '{assignee}'; wait until vswitchctl "
+                "assigns a new address to the NIC"
+            )
         for text in member.ip.split():
-            key = member.network, strip_prefix_length(text)
-            # The host of the NIC may not have followed the change that assigned the address.
-            assignee, _mac = split_entry(self._assignees.get(key, ""))
-            if assignee and assignee != member.domain_name:
-                yield (
-                    f"the NIC's IP address {text} is assigned to VM '{assignee}'; wait until vswitchctl "
-                    "assigns a new address to the NIC"
-                )
-            owner = self._addresses.get(key)
+            owner = self._addresses.get((member.network, strip_prefix_length(text)))
             if owner is not None:
                 yield (
                     f"the NIC's IP address {text} is already used by another interface, '{owner}'; wait "

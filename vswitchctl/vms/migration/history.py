@@ -26,6 +26,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, link_name, links_of
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Step
 from vswitchctl.pipeline.cookies import beginning
+from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.vms.migration.departed_vms import OutgoingMigrations
 from vswitchctl.vms.migration.state_machine import Guest
 from vswitchctl.vms.migration.timeline import (
@@ -45,6 +46,12 @@ The oldest records are deleted first.
 
 DEFAULT_LOSS_REASON = "rejected by the switch"
 """The reason that is recorded for a lost connection if no more specific reason is known."""
+
+MISSING_SECONDS = scaled(5.0)
+"""A migration has failed once its VM has been missing from the topology for this long.
+
+A joined VM is missing for a moment if a change takes its only address or renames its network.
+"""
 
 DELETED_TENANT = "deleted"
 """The tenant ID in a record whose tenant this host no longer has. It matches no tenant."""
@@ -100,6 +107,7 @@ class _IncomingMigration:
     - `copied_by_zone` holds the copied entries of each conntrack zone.
     - `unrenewed` lists the zones that have entries that are not refreshed yet.
     - `transfers` lists the copy results that still have to be added to `record`.
+    - `missing_since` is the time at which the VM vanished from its topology.
     """
 
     record: MigrationView
@@ -107,6 +115,7 @@ class _IncomingMigration:
     copied_by_zone: dict[int, _ZoneConnections] = field(default_factory=dict)
     unrenewed: set[int] = field(default_factory=set)
     transfers: list[Transfer] = field(default_factory=list)
+    missing_since: float | None = None
 
 
 class MigrationHistory:
@@ -229,7 +238,13 @@ class MigrationHistory:
             if migration.record.open:
                 guest = guest_of_key.get(key)
                 migration.record = self._with_connection_counts(migration)
-                if guest is None or key not in expected:
+                if guest is None:
+                    migration.missing_since = migration.missing_since or time.monotonic()
+                    may_end = time.monotonic() - migration.missing_since >= MISSING_SECONDS
+                else:
+                    migration.missing_since = None
+                    may_end = key not in expected
+                if may_end:
                     migration.record = with_outcome(migration.record, guest)
                 if guest is not None and migration.record.outcome is Outcome.FINISHED:
                     migration.record = migration.record.model_copy(update={"flows": flows(guest)})
@@ -251,8 +266,9 @@ class MigrationHistory:
 
     @property
     def waiting(self) -> bool:
-        """Return True while this host waits for libvirt to report the downtime of a migrated VM."""
-        return self._departures.waiting
+        """Return True while this host waits for the downtime of a migrated VM, or for a missing VM."""
+        is_missing = any(one.missing_since and one.record.open for one in self._incoming.values())
+        return is_missing or self._departures.waiting
 
     def aborted(self, migration: str) -> None:
         """Note that an operator has aborted an outgoing migration.

@@ -151,7 +151,27 @@ def test_the_row_of_a_silent_host_does_not_keep_the_address_from_its_vm() -> Non
     (stale,) = report(site("{other: 10.1.0.11}"), "hv2", [nic("other", 2)], [])
     stored = with_joined_nics(site(), tuple(report(site(), "hv1", [nic("web1", 1)], [stale])))
     assert stored.topology.endpoints()[f"web1:{mac(1)}"].ip[0] == "10.1.0.11/24"
+    lost, kept = stale.ip.split()
+    assert stored.topology.endpoints()[f"other:{mac(2)}"].ip == (kept,)
+
+    stored = with_joined_nics(site(), (stale._replace(ip=lost),))
     assert "is assigned to VM 'web1'" in str(stored.refused_nics["nodes/other"])
+
+
+def test_the_target_of_a_forward_can_lack_its_ipv4_address_for_a_moment() -> None:
+    rows = report(site(), "hv1", [nic("web1", 1)], [])
+    stored = with_joined_nics(allocated(site("{other: 10.1.0.11}").topology), tuple(rows))
+    assert not compile_topology(stored, Facts(host="hv1"), load_apps()).faults
+    assert [view.state for view in nat_views(stored) if view.kind == "forward"] == ["waiting"]
+
+
+def test_a_swap_unplugs_no_nic_before_the_rows_follow() -> None:
+    nics = [nic("web1", 1), nic("other", 2)]
+    rows = report(site("{web1: 10.1.0.11, other: 10.1.0.12}"), "hv1", nics, [])
+    swapped = site("{web1: 10.1.0.12, other: 10.1.0.11}")
+    early = with_joined_nics(swapped, tuple(rows)).topology.endpoints()
+    for row in report(swapped, "hv1", nics, rows):
+        assert set(early[f"{row.name}:{row.mac}"].ip) == set(row.ip.split())
 
 
 def test_the_address_of_an_absent_vm_is_listed_and_its_name_is_noted() -> None:

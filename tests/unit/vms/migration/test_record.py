@@ -232,3 +232,24 @@ def test_the_oldest_go_first() -> None:
         world.move("hv2", "hv1")
     assert len(world.rows["hv2"].came) == MAX_RECORDS
     assert world.counted("vswitchctl_migrations_total", outcome="finished") == 2 * (MAX_RECORDS + 1)
+
+
+def test_a_vm_that_is_missing_for_a_moment_keeps_its_record() -> None:
+    world = Recorded()
+    world.begin("hv1", "hv2")
+    world.settle()
+    world.daemons["hv2"].update([], (), (), lambda _: 0)
+    world.move("hv1", "hv2")
+    assert [record.outcome for record in world.rows["hv2"].came] == [Outcome.FINISHED]
+
+
+def test_the_migration_of_a_vm_that_stays_missing_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = Recorded()
+    world.begin("hv1", "hv2")
+    world.settle()
+    history = world.daemons["hv2"]
+    history.update([], (), (), lambda _: 0)
+    assert history.waiting
+    monkeypatch.setattr("vswitchctl.vms.migration.history.MISSING_SECONDS", 0.0)
+    history.update([], (), (), lambda _: 0)
+    assert (world.now.outcome, history.waiting) == (Outcome.FAILED, False)
