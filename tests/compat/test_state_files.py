@@ -10,6 +10,7 @@ from tests.support.paths import ROOT
 from tests.support.state_files import SAMPLES, fixed_machine
 
 RECORDED = ROOT / "tests/support/state-files-0.11.0"
+RELEASED = sorted(folder.name for folder in RECORDED.iterdir())
 
 
 @pytest.fixture(autouse=True)
@@ -23,14 +24,14 @@ def only_file(directory: Path) -> Path:
     return file
 
 
-@pytest.mark.parametrize("name", SAMPLES)
+@pytest.mark.parametrize("name", RELEASED)
 def test_a_released_file_opens_whole(name, tmp_path, caplog):
     directory = shutil.copytree(RECORDED / name, tmp_path / name)
     assert SAMPLES[name].read(directory) == SAMPLES[name].content
     assert not caplog.messages
 
 
-@pytest.mark.parametrize("name", SAMPLES)
+@pytest.mark.parametrize("name", RELEASED)
 def test_a_new_file_is_private_and_has_the_released_format(name, tmp_path):
     SAMPLES[name].write(tmp_path)
     released = only_file(RECORDED / name)
@@ -43,7 +44,9 @@ def test_a_new_file_is_private_and_has_the_released_format(name, tmp_path):
 @pytest.mark.parametrize("name", SAMPLES)
 def test_a_damaged_file_is_named_once_and_can_be_written_again(name, damaged, tmp_path, caplog):
     sample = SAMPLES[name]
-    directory = shutil.copytree(RECORDED / name, tmp_path / f"{name}-{damaged.hex()}")
+    directory = tmp_path / f"{name}-{damaged.hex()}"
+    directory.mkdir()
+    sample.write(directory)
     file = only_file(directory)
     file.write_bytes(damaged)
     assert not sample.read(directory) and not sample.read(directory)

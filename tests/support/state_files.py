@@ -24,6 +24,8 @@ from vswitchctl.features.acl.audit.records import Reading, Record, RecordFiles
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus, _Original
 from vswitchctl.features.nat.health_checks.results import load_failures, save_failures
+from vswitchctl.features.routing import moved_addresses
+from vswitchctl.features.routing.saved_holders import SavedHolders
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
 from vswitchctl.model.document.placement import RemoteSwitch
 from vswitchctl.model.state.holders import Holder
@@ -48,6 +50,8 @@ MTUS = {"vnet0": _Original(12, 1500)}
 AUDIT = Record(topology="shop", interface="db:eth0", counts={"0a": 2}, readings={"br": Reading(time=1.5)})
 FINDINGS = {"shop": {"up1": UplinkFinding(frozenset({"web"}), frozenset({MissedUplink("up1", "up2", "*")}))}}
 FLOW = SimpleNamespace(value=b"\xff" * 32, packets=3, octets=2**40)
+VM_ADDRESS = moved_addresses.Address("web", 6, int(ip_address("fd00:1::21")))
+VM = moved_addresses.Holder(0x525400AA0001, "br", "db:eth0", router=False, is_vm=True)
 PASS = SimpleNamespace(stale=False, outcomes={"shop": None})
 
 
@@ -125,6 +129,11 @@ SAMPLES = {
         lambda path: FindingFile(path).save(FINDINGS),
         lambda path: [*FindingFile(path).restore().values()],
         [FINDINGS],
+    ),
+    "addresses": Sample(
+        lambda path: SavedHolders(path).save({"shop": {VM_ADDRESS: VM}}),
+        lambda path: {address: holder.mac for address, holder in SavedHolders(path).take("shop").items()},
+        {VM_ADDRESS: VM.mac},
     ),
 }
 

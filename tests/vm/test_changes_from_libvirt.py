@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 
-MACS = [f"52:54:00:aa:00:0{number}" for number in range(4)]
+MACS = [f"52:54:00:aa:00:0{number}" for number in range(5)]
 ADDRESSES = ("10.1.0.21", "fd00:1::21")
 SITE = """
 name: site
@@ -14,6 +14,8 @@ networks:
     subnets: [10.1.0.0/24, "fd00:1::/64"]
     libvirt: true
     addresses: {blue: [10.1.0.21, "fd00:1::21"], green: [10.1.0.22, "fd00:1::22"]}
+    portgroups: {default: {acls: open}}
+acls: {open: [{direction: in, action: allow}]}
 nodes:
   br0: {kind: bridge}
   ns1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: [10.1.0.9/24, "fd00:1::9/64"]}}}
@@ -23,7 +25,7 @@ links: [{ends: [up0, br0]}]
 
 
 def test_neighbours_learn_the_next_holder_of_an_address(host: Hypervisor, stack: HypervisorStack) -> None:
-    """The VMs stay paused and the neighbours send nothing, so only an announcement can change an entry."""
+    """The VMs stay paused and send nothing, so only an announcement can change an entry."""
 
     def joined_macs() -> set[str]:
         return {interface["mac"] for interface in stack.get("/interfaces")}
@@ -51,10 +53,16 @@ def test_neighbours_learn_the_next_holder_of_an_address(host: Hypervisor, stack:
     ):
         host.run("ip", *command.split())
     stack.apply_text(SITE)
+    host.run("ip", "netns", "exec", "ns1", "sysctl", "-qw", "net.ipv4.neigh.eth0.delay_first_probe_time=3600")
     create("blue", MACS[0])
     create("green", MACS[1])
     for name, ip in entries:
         host.run(*f"ip -n {name} neighbour replace {ip} dev eth0 lladdr {MACS[0]} nud stale".split())
+
+    host.run("ip", "netns", "exec", "ns1", "bash", "-c", f"echo >/dev/udp/{ADDRESSES[0]}/5353")
+    until(lambda: "5353" in stack.cli("conns"), "the switch tracks the connection")
+    stack.apply_text(SITE.replace("::21", "::x").replace("::22", "::21").replace("::x", "::22"))
+    assert "5353" in stack.cli("conns"), "a swap of the IPv6 addresses has ended a connection of IPv4"
 
     stack.apply_text(SITE.replace("{blue:", "{green:").replace(", green:", ", blue:"))
     until(lambda: is_cached(MACS[1]), "the neighbours follow a swap")
@@ -68,3 +76,10 @@ def test_neighbours_learn_the_next_holder_of_an_address(host: Hypervisor, stack:
     until(lambda: stack.in_sync("site"), "the daemon is back")
     create("green", MACS[3])
     until(lambda: is_cached(MACS[3]), "the restarted daemon remembers the former holder")
+
+    delete("green", MACS[3])
+    stack.kill_daemon()
+    host.define("green", Nic(MACS[4], kind="network", source="web"))
+    host.virsh("start", "green", "--paused")
+    stack.cli("up")
+    until(lambda: is_cached(MACS[4]), "the neighbours know a VM that was created without the daemon")

@@ -4,8 +4,8 @@ Otherwise, neighbours would cache the old MAC address for 45 s (Linux) or for ho
 announces on its own ports, after installing its flows.
 
 A daemon that was stopped during an edit announces all addresses, and otherwise those that have passed to
-another VM meanwhile. It tells only its own endpoints, because a host that has just started could mislead a
-physical switch.
+another VM meanwhile. Because a host that has just started could mislead a physical switch, it tells the LAN
+only about the VMs that have a port on it.
 
 NAT addresses are also announced when they are added, when an uplink comes up, and at startup. Only the
 announcements of the translating host reach the LAN.
@@ -123,11 +123,17 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
             stored = self._known[topology].stored
             if only_to_endpoints:
                 return endpoint_audience(stored, last_pass)
-            return AnnouncementPorts(stored, {**_ports(stored, last_pass), **_host_ports(stored, last_pass)})
+            return AnnouncementPorts(stored, {**ports_in(topology), **_host_ports(stored, last_pass)})
+
+        @cache
+        def ports_in(topology: str) -> Mapping[tuple[str, str], int]:
+            return _ports(self._known[topology].stored, last_pass)
 
         def build_frames(subject: TopologyAddress) -> Iterator[Frames]:
             topology, address, only_to_endpoints = subject
             holder = self._known[topology].holders[address]
+            if holder.is_vm and (holder.switch, holder.end) in ports_in(topology):
+                only_to_endpoints = False
             tag = self._known[topology].stored.tags.get(address.network)
             if tag is None or (holder.outer and address not in self._outer.get(topology, ())):
                 return
@@ -168,7 +174,9 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         current = holders(stored.topology, items)
         former = self._saved.take(name) if cached is None else cached.holders
         moved = list(find_moved_addresses(former, current))
-        if cached is not None and cached.stored.generation == stored.generation:
+        if cached is None:  # The saved holders lack their bridges.
+            moved = [one for one in moved if one not in former or former[one].mac != current[one].mac]
+        elif cached.stored.generation == stored.generation:
             moved = [address for address in moved if not cached.is_held_by(address, current[address].mac)]
         absent = [(address, holder) for address, holder in former.items() if address not in current]
         released = dict(absent[-MAX_RELEASED_ADDRESSES:])

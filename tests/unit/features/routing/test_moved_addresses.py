@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from types import SimpleNamespace
 from typing import Any
 
@@ -22,7 +23,9 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.announcer import Announcer
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.topology.load import load_text
 
+OLD_MAC, NEW_MAC = "52:54:00:00:00:01", "52:54:00:00:00:02"
 FIVE = Address("lan", 4, int.from_bytes(bytes([10, 0, 0, 5]), "big"))
 
 PORTS = {
@@ -169,3 +172,40 @@ def test_an_address_is_followed_through_a_rename_of_its_network(new_mac: int, is
     now = {Address("new", 4, 5): Holder(new_mac, "br", "b:eth0", router=False)}
     assert bool(list(find_moved_addresses(before, now))) == is_moved
     assert not list(find_moved_addresses(before | now, now))
+
+
+def pass_with_vm(mac: str, bridge: str) -> Pass:
+    interfaces = {mac: {"network": "lan", "ip": "10.0.0.5/24"}}
+    nodes = {
+        "br-a": {"kind": "bridge"},
+        "br-b": {"kind": "bridge"},
+        "wan": {"kind": "uplink", "bridge": "br-a", "interface": "eno1", "network": "lan"},
+        "vm": {"kind": "vm", "domain": "vm", "bridge": bridge, "interfaces": interfaces},
+    }
+    document = {"name": "t", "networks": {"lan": {"subnets": "10.0.0.0/24"}}, "nodes": nodes}
+    intent = {"t": Stored(load_text(json.dumps(document)).require(), 1, {"lan": 1})}
+    return Pass(outcomes={"t": Outcome(1, True, {}, {})}, intent=intent, views=intent)
+
+
+def test_a_migration_is_neither_saved_nor_announced_after_a_restart(tmp_path) -> None:
+    source = announce.MovedAddresses(tmp_path)
+    list(source.find_new(pass_with_vm(OLD_MAC, "br-a")))
+    migrated = pass_with_vm(OLD_MAC, "br-b")
+    assert not list(announce.MovedAddresses(tmp_path).find_new(migrated))
+    (file,) = tmp_path.iterdir()
+    file.unlink()
+    list(source.find_new(migrated))
+    assert not file.exists()
+
+
+@pytest.mark.parametrize("is_plugged", [True, False])
+def test_a_restarted_daemon_tells_the_lan_about_its_own_new_vm(monkeypatch, tmp_path, is_plugged) -> None:
+    ports = PORTS | {("br-a", f"vm:{NEW_MAC}"): 6} if is_plugged else PORTS
+    monkeypatch.setattr(announce, "_ports", lambda *_: ports)
+    monkeypatch.setattr(announce, "send_to_ports", lambda ports, *_: ports)
+    list(announce.MovedAddresses(tmp_path).find_new(pass_with_vm(OLD_MAC, "br-a")))
+    restarted = announce.MovedAddresses(tmp_path)
+    first_pass = pass_with_vm(NEW_MAC, "br-a")
+    (announcement,) = restarted.find_new(first_pass)
+    sent = [frames.packets for frames in restarted.frame_builder(first_pass)(*announcement.subjects)]
+    assert sent == ([[PORTS["br-a", "wan"]]] if is_plugged else [])
