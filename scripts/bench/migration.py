@@ -17,10 +17,12 @@ gap_vs_plain_ovs       The ratio of that time to the same with plain Open vSwitc
 redirected_ms          The time from the start of the pause until packets go to the other host.
 control_cpu_ms         The CPU time of the daemons and databases of all hosts during the pause.
 duplicates             The number of packets that arrived twice.
-connections_*          The connections of all rounds. translated_* counts those with NAT.
+connections_*          The connections of all rounds. translated_* counts those with NAT. One that does
+                       not resume in about two seconds is late, or lost if it stays silent for 30 more.
 switch_phase_ms_10000  The time to transfer the last changes of 10,000 connections, from conntrack.py.
 
-The times are medians. The last line is one JSON object, unless --table prints a table instead.
+The times are medians. The last line is one JSON object, unless --table prints a table instead. The option
+--only-ours prints the table without the other setups, for long runs that look for a rare loss.
 """
 
 from __future__ import annotations
@@ -77,10 +79,12 @@ def declare_others(lab: GuestLab, count: int) -> None:
         lab.run(PEER, "vswitchctl", "apply", file.name, "--yes")
 
 
-def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence[Move]]:
+def measured(
+    ways: Mapping[str, Way], rounds: int, others: int, screen: Console
+) -> Mapping[str, Sequence[Move]]:
     """Run the migrations, and return them by the name of their setup."""
     lab = GuestLab(Path(__file__).with_suffix(".yaml"))
-    found: dict[str, list[Move]] = {name: [] for name in WAYS}
+    found: dict[str, list[Move]] = {name: [] for name in ways}
     with screen.status("two hypervisors and a third host start") as status:
         try:
             lab.up("--libvirt")
@@ -89,8 +93,8 @@ def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence
             plain.lay(lab)
             for address in ("203.0.113.1", "203.0.113.2"):
                 lab.run(PEER, "ip", "-n", "outside", "address", "add", f"{address}/32", "dev", "lo")
-            status.update("two guests boot")
-            for way in (WAYS["plain"], WAYS["ours"]):
+            status.update("the guests boot")
+            for way in {way.domain: way for way in ways.values()}.values():
                 lab.define(HOSTS[0], way.domain, way.mac, f"{ADDRESS}/24", way.bridge)
                 lab.boot(HOSTS[0], way.domain)
             with (
@@ -99,9 +103,9 @@ def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence
                 at_peer(lab, "plain", "streams.py"),
                 at_peer(lab, "outside", "outside.py", "198.51.100.10", "8080"),
             ):
-                at = dict.fromkeys((way.domain for way in WAYS.values()), 0)
+                at = dict.fromkeys((way.domain for way in ways.values()), 0)
                 for number in range(rounds):
-                    for name, way in WAYS.items():
+                    for name, way in ways.items():
                         status.update(f"round {number + 1} of {rounds}: {name}")
                         source, at[way.domain] = at[way.domain], 1 - at[way.domain]
                         found[name].append(moved(lab, pauses, way, HOSTS[source], HOSTS[1 - source]))
@@ -122,11 +126,22 @@ ROWS: Mapping[str, Callable[[Sequence[Move]], str]] = {
     "through a floating IP": lambda moves: _survived(moves, TRANSLATED[:1]),
     "through source NAT": lambda moves: _survived(moves, TRANSLATED[1:2]),
     "through a port forward": lambda moves: _survived(moves, TRANSLATED[2:]),
+    "late connections": lambda moves: "–" if moves[0].late is None else str(_late(moves)),
+    "lost connections": lambda moves: "–" if moves[0].late is None else str(_lost(moves)),
 }
 
 
 def _ms(values: Iterable[float]) -> str:
     return f"{median(values):.0f} ms"
+
+
+def _late(moves: Sequence[Move]) -> int:
+    return sum(len(one.late or ()) for one in moves)
+
+
+def _lost(moves: Sequence[Move]) -> int:
+    survived, opened = _connections(moves, (*KINDS, *TRANSLATED))
+    return opened - survived - _late(moves)
 
 
 def _survived(moves: Sequence[Move], kinds: Sequence[str]) -> str:
@@ -170,6 +185,8 @@ def figures(found: Mapping[str, Sequence[Move]]) -> dict[str, float]:
         "duplicates": sum(one.duplicates for one in found["ours"]),
         "connections_survived": survived,
         "connections_total": total,
+        "connections_late": _late(found["ours"]),
+        "connections_lost": _lost(found["ours"]),
         "translated_survived": translated,
         "translated_total": all_translated,
         "copying_ms": round(median(one.copying for one in found["ours"]), 1),
@@ -193,9 +210,11 @@ def main() -> None:
     arguments.add_argument("--rounds", type=int, default=5)
     arguments.add_argument("--others", type=int, default=0)
     arguments.add_argument("--table", action="store_true")
+    arguments.add_argument("--only-ours", action="store_true")
     chosen = arguments.parse_args()
-    found = measured(chosen.rounds, chosen.others, Console(stderr=True))
-    if chosen.table:
+    ways = {"ours": WAYS["ours"]} if chosen.only_ours else WAYS
+    found = measured(ways, chosen.rounds, chosen.others, Console(stderr=True))
+    if chosen.table or chosen.only_ours:
         Console().print(table(found))
         return
     for name, moves in found.items():

@@ -64,7 +64,8 @@ class Move:
     redirected  The time from STOP until that first packet.
     lost        The packets that got no reply.
     duplicates  The replies that arrived more than once.
-    survived    The kinds of connection that still work.
+    survived    The kinds of connection that work again in the time that TCP needs for a retransmission.
+    late        The kinds that work only after that. It is None for a setup that is known to lose connections.
     control     The CPU time of the daemons and databases of all hosts during the pause.
     """
 
@@ -76,6 +77,7 @@ class Move:
     lost: int
     duplicates: int
     survived: tuple[str, ...]
+    late: tuple[str, ...] | None
     opened: tuple[str, ...]
 
     @property
@@ -215,14 +217,20 @@ usleep 100000
 
     def alive(self, host: str, seconds: float) -> list[str]:
         """Return the connections on which something arrives within this time."""
-        end = time.monotonic() + seconds
         with closing(self._lab.console(host, self._domain)) as console:
             first = self._counts(console)
+            end = time.monotonic() + seconds  # On a busy machine, the first count can take seconds.
             while True:
                 counts = zip(self.kinds, self._counts(console), first, strict=True)
                 alive = [kind for kind, now, before in counts if now > before]
                 if len(alive) == len(self.kinds) or time.monotonic() > end:
                     return alive
+
+    def find_late(self, host: str, prompt: tuple[str, ...]) -> tuple[str, ...]:
+        """Wait for the connections that have not resumed promptly, and return those that still do."""
+        if prompt == self.kinds:
+            return ()
+        return tuple(kind for kind in self.alive(host, PATIENCE) if kind not in prompt)
 
     def _counts(self, console: Console) -> list[int]:
         """Return the received bytes of TCP, and the queued and dropped data of UDP. See proc(5)."""
@@ -257,6 +265,7 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
         survived = tuple(connections.alive(target, 2 + 3 * (resumed - stopped)))
         probes.send_signal(signal.SIGTERM)
         said = json.loads(probes.stdout.read() if probes.stdout else "")
+    late = connections.find_late(target, survived) if way.carried and not way.bridge else None
     sent = said["sent"]
     answered = Counter(number for number, _ in said["answers"])
     got = [sent[number] / 1e9 for number in sorted(answered)]
@@ -270,5 +279,6 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
         lost=max(answered) + 1 - len(answered),
         duplicates=answered.total() - len(answered),
         survived=survived,
+        late=late,
         opened=connections.kinds,
     )
