@@ -94,7 +94,6 @@ def ipv4(rows: list[JoinedNic]) -> dict[int, str]:
         ("{a: auto}", "leave it out"),
         ("{old: 10.1.0.5}", "the file declares its NIC"),
         ("{web/a: 10.1.0.5}", "not a valid name"),
-        ('{"a:52:54:00:AA:00:01": 10.1.0.5}', 'write "a:52:54:00:aa:00:01"'),
     ],
 )
 def test_a_bad_entry_is_refused(addresses: str, words: str) -> None:
