@@ -10,13 +10,12 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.absence import find_expected_causes
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import cell_of_lines, print_json, print_table, print_text, warning_line
+from vswitchctl.cli.common.output import print_json, print_table, print_text, warning_line
 from vswitchctl.errors import Unreachable
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
-    from rich.console import RenderableType
-
+    from vswitchctl.cli.common.table_layout import Cell
     from vswitchctl.model.views.doctor import FindingView
 
 COLUMNS = ("", "AREA", "CHECK", "FOUND")
@@ -108,7 +107,7 @@ def _print_findings(views: list[FindingView]) -> None:
     print_table(columns, rows)
 
 
-def _finding_row(view: FindingView) -> tuple[RenderableType, ...]:
+def _finding_row(view: FindingView) -> tuple[Cell, ...]:
     location = []
     if view.entity:
         location.append(f"{view.topology}/{view.entity}")
@@ -119,7 +118,7 @@ def _finding_row(view: FindingView) -> tuple[RenderableType, ...]:
         lines.append(f"→ {view.remedy}")
     if view.accepted:
         lines.append(f"accepted because: {view.accepted}")
-    return _level(view), view.area, view.check, cell_of_lines(lines)
+    return _level(view), view.area, view.check, lines
 
 
 def _level(view: FindingView) -> str:

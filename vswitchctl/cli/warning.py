@@ -9,7 +9,6 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import (
-    cell_of_lines,
     print_json,
     print_table,
     print_text,
@@ -53,7 +52,7 @@ def list_warnings(ctx: typer.Context, json: JsonOption = False) -> None:
     if json:
         print_json(view)
     elif view.warnings:
-        rows = ((one.code, one.object, one.state, cell_of_lines(_details(one))) for one in view.warnings)
+        rows = ((one.code, one.object, one.state, _details(one)) for one in view.warnings)
         print_table(COLUMNS, rows)
     else:
         print_text("No warning was found.")

@@ -1,43 +1,45 @@
-"""A piped table skips the layout of Rich, but looks the same."""
+"""A table keeps its columns aligned, fits the terminal and loses no text."""
 
 from __future__ import annotations
 
 import random
 
 import pytest
-from rich.console import RenderableType
+from rich.cells import cell_len
 
-from vswitchctl.cli.common import output
+from vswitchctl.cli.common.output import print_table, status_text
 
-PIECES = ("", " ", "web1", "vm1:52:54:00:00:00:01", "日本", "e\u0301", "\n", "\t", "\x1b[2J", "[red]", ":x:")
-
-
-def random_cell(chance: random.Random) -> RenderableType:
-    text = "".join(chance.choices(PIECES, k=chance.randrange(4)))
-    cells = (text, output.status_text(text), output.status_text("ok"), output.cell_of_lines([text, text]))
-    return chance.choices(cells, weights=(20, 5, 5, 1))[0]
+Capture = pytest.CaptureFixture[str]
 
 
-def test_any_table_looks_as_if_rich_had_rendered_it(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_widest_column_wraps(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
+    monkeypatch.setenv("COLUMNS", "30")
+    rows = [("日本", "the link is down again", status_text("ok")), ("a\n", ["one", "[red]"])]
+    print_table(("NAME", "REASON", "STATUS"), rows)
+    assert capsys.readouterr().out.splitlines() == [
+        "NAME     REASON         STATUS",
+        "日本     the link is    ok",
+        "         down again",
+        "a\\u000a  one",
+        "         [red]",
+    ]
+
+
+def test_a_terminal_gets_only_our_own_colours(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("TTY_COMPATIBLE", "1")
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    print_table(("A",), [(status_text("ok"),), (status_text("\x1b[2J"),)])
+    assert capsys.readouterr().out == "\x1b[1mA\x1b[0m\n\x1b[32mok\x1b[0m\n\\u001b[2J\n"
+
+
+def test_any_table_fits_and_keeps_its_text(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
     chance = random.Random(1)
-    for _ in range(300):
-        monkeypatch.setenv("COLUMNS", str(chance.randrange(10, 120)))
-        monkeypatch.setenv("TERM", "xterm")
-        monkeypatch.setenv("TTY_COMPATIBLE", chance.choice("00001"))
-        columns = chance.choices(("NAME", "LAST SEEN", ""), k=3)
-        rows = []
-        for _ in range(chance.randrange(4)):
-            rows.append([random_cell(chance) for _ in range(chance.randint(2, 3))])
-        output.print_table(columns, iter(rows))
-        printed = capsys.readouterr().out.splitlines()
-        assert printed == [line.rstrip() for line in output._rendered_lines(output.console(), columns, rows)]
-
-
-def test_a_piped_table_needs_no_layout(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.delattr("rich.table.Table.add_row")
-    output.print_table(("NAME", "STATUS"), [("web10", output.status_text("ok"))])
-    assert capsys.readouterr().out == "NAME   STATUS\nweb10  ok\n"
+    for _ in range(200):
+        width = chance.randrange(10, 80)
+        monkeypatch.setenv("COLUMNS", str(width))
+        cells = ["".join(chance.choices(("", " ", "web1", "日本", ":x:"), k=8)) for _ in range(6)]
+        print_table(cells[:3], [cells[3:]])
+        lines = capsys.readouterr().out.splitlines()
+        assert max(map(cell_len, lines)) <= width
+        assert sorted("".join(lines).replace(" ", "")) == sorted("".join(cells).replace(" ", ""))

@@ -24,17 +24,17 @@ class EscapingConsole(Console):
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         if isinstance(renderable, Text):
-            _escape_in_place(renderable)
+            escape_in_place(renderable)
         elif isinstance(renderable, Table):
             # Escape control characters in the cells now, before Rich computes the column widths.
             for column in renderable.columns:
                 for cell in column.cells:
                     if isinstance(cell, Text):
-                        _escape_in_place(cell)
+                        escape_in_place(cell)
         return super().render(renderable, options)
 
 
-def _escape_in_place(text: Text) -> None:
+def escape_in_place(text: Text) -> None:
     """Escape the control characters in a `rich.text.Text` object, and preserve its colouring."""
     original = text.plain
     escaped = display_line(original)

@@ -11,7 +11,6 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from itertools import zip_longest
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
 from vswitchctl.cli.common.short_names import display_line
@@ -20,16 +19,15 @@ from vswitchctl.runtime.control_characters import escape_document, escape_markup
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
-    from rich.console import Console, RenderableType
+    from rich.console import Console
     from rich.text import Text
 
+    from vswitchctl.cli.common.table_layout import Cell
     from vswitchctl.errors import VswitchctlError
     from vswitchctl.model.views.common import OnHost
 
 PIPE_WIDTH = 100_000
 """The console width if the output is not a terminal. The value is so large that table rows never wrap."""
-
-COLUMN_GAP: Final = 2
 
 STATUS_STYLES = {
     "in-sync": "green",
@@ -223,16 +221,7 @@ def status_text(status: str) -> Text:
     return Text(status, style=STATUS_STYLES.get(status, ""))
 
 
-def cell_of_lines(lines: Iterable[str]) -> RenderableType:
-    """Return a table cell that has several lines."""
-    from rich.console import Group
-
-    return Group(*lines)
-
-
-def print_views(
-    columns: Sequence[str], rows: Iterable[Sequence[RenderableType]], views: Sequence[OnHost]
-) -> None:
+def print_views(columns: Sequence[str], rows: Iterable[Sequence[Cell]], views: Sequence[OnHost]) -> None:
     """Print a table with one row for each object. Add a HOST column if the objects are on several hosts."""
     if len({view.host for view in views}) > 1:
         columns = ("HOST", *columns)
@@ -240,44 +229,17 @@ def print_views(
     print_table(columns, rows)
 
 
-def print_table(columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]) -> None:
+def print_table(columns: Sequence[str], rows: Iterable[Sequence[Cell]]) -> None:
     """Print a table that fits the terminal. Long cells are wrapped and never truncated."""
-    terminal = console()
-    rows = list(rows)
-    lines = _padded_lines(terminal, [columns, *rows]) or _rendered_lines(terminal, columns, rows)
-    # The padding of the last column is unwanted in piped or copied text.
-    sys.stdout.writelines(f"{line.rstrip()}\n" for line in lines)
-    sys.stdout.flush()
-
-
-def _padded_lines(terminal: Console, rows: Sequence[Sequence[RenderableType]]) -> list[str] | None:
-    """Return the lines of a table, unless it needs colours or wrapping. Rich takes 0.2 ms for each cell."""
-    from rich.cells import cell_len
+    from rich.segment import Segments
     from rich.text import Text
 
-    if terminal.color_system:
-        return None
-    columns = []
-    for cells in zip_longest(*rows, fillvalue=""):
-        if not all(isinstance(cell, str | Text) for cell in cells):
-            return None
-        texts = [display_line(str(cell)) for cell in cells]
-        width = max(map(cell_len, texts)) + COLUMN_GAP
-        columns.append([text + " " * (width - cell_len(text)) for text in texts])
-    lines = ["".join(row) for row in zip(*columns, strict=True)]
-    return lines if cell_len(lines[0]) <= terminal.width else None
+    from vswitchctl.cli.common.table_layout import lay_out
 
-
-def _rendered_lines(
-    terminal: Console, columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]
-) -> list[str]:
-    from rich.table import Table
-
-    table = Table(box=None, pad_edge=False, padding=(0, COLUMN_GAP, 0, 0), header_style="bold")
-    for column in columns:
-        table.add_column(column, overflow="fold")
-    for row in rows:
-        table.add_row(*row)
+    terminal = console()
+    header = [Text(display_line(column), style="bold") for column in columns]
     with terminal.capture() as capture:
-        terminal.print(table)
-    return capture.get().splitlines()
+        terminal.print(Segments(lay_out(terminal, [header, *rows])), crop=False)
+    # The padding of the last column is unwanted in piped or copied text.
+    sys.stdout.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())
+    sys.stdout.flush()
