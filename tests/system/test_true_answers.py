@@ -55,6 +55,7 @@ def test_the_answers_agree_with_the_packets_of_many_changes(surrounded, tmp_path
         trial.hold_link()
         trial.collide_pings()
         trial.delete_rules_without_effect()
+        trial.forward()
         trial.leak()
         destroy_all(surrounded)
         print(f"after seed {seed}: {dict(total.counts)}", flush=True)
@@ -69,6 +70,8 @@ def check_coverage(total: Tally) -> None:
     assert 2 * counts["changes among several routers"] >= counts["changes"]
     assert counts["deleted rules"]
     assert counts["leaks"]
+    assert counts["packets that only a forwarder passes"]
+    assert counts["history answers"]
     assert counts["cut connections"]
     assert counts["held links with a loss"]
     for command, share in MAX_UNDECIDED.items():

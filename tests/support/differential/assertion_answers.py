@@ -27,6 +27,7 @@ from tests.support.differential.tally import Tally
 from vswitchctl.model.document.assertions import Assertion
 from vswitchctl.reachability.always import check_always
 from vswitchctl.reachability.never import check_never
+from vswitchctl.reachability.outcome import Outcome
 from vswitchctl.reachability.parties import Site
 from vswitchctl.reachability.services import asserted_services
 from vswitchctl.reachability.work import Work
@@ -73,9 +74,12 @@ class Asker:
         self._site = Site(load(document), Work())
 
     def ask(self, kind: str, keys: Document) -> str:
+        return self.decide(kind, keys).status
+
+    def decide(self, kind: str, keys: Document) -> Outcome:
         assertion = Assertion.model_validate(keys)
         self._site.work.steps = 0
-        return _CHECKS[kind](self._site, assertion, asserted_services(kind, assertion)).status
+        return _CHECKS[kind](self._site, assertion, asserted_services(kind, assertion))
 
 
 class AssertionAnswers:

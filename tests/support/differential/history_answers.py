@@ -54,6 +54,25 @@ class _Step(NamedTuple):
         return False
 
 
+def _ask_history(http: httpx.Client, source: str, to: str, protocol: str, port: int) -> list[Document]:
+    query = {"from": source, "to": to, "protocol": protocol} | ({"port": port} if port else {})
+    return http.get("/topologies/random/history:traffic", params=query).raise_for_status().json()["periods"]
+
+
+def judge_last_period(http: httpx.Client, protocol: str, fates: Fates, random: Random, tally: Tally) -> None:
+    """Require that the history denies no connection between endpoints that works now."""
+    questions = set[tuple[str, str, int]]()
+    for packet, some in fates.items():
+        for fate in some:
+            if not packet.source.is_outside and not fate.receiver.is_outside:
+                questions.add((packet.source.namespace, fate.receiver.namespace, fate.port))
+                questions.add((packet.source.namespace, packet.destination, packet.port))
+    for source, to, port in random.sample(sorted(questions), min(PAIRS, len(questions))):
+        period = _ask_history(http, source, to, protocol, port)[-1]
+        is_right = period["verdict"] in ("allowed", "undecided")
+        tally.judge("history", is_right, f"{source} reaches {to} on port {port}, but: {period}")
+
+
 class RandomHistory:
     def __init__(self, stack: Stack, file: Path, seed: int, tally: Tally) -> None:
         self._stack = stack
@@ -91,11 +110,8 @@ class RandomHistory:
         questions.sort(key=lambda question: -len({step.connects(*question) for step in self._steps}))
         with self._stack.http() as http:
             for source, to, port in questions[:PAIRS]:
-                query = {"from": source, "to": to, "protocol": self._protocol} | (
-                    {"port": port} if port else {}
-                )
-                reply = http.get("/topologies/random/history:traffic", params=query).raise_for_status()
-                self._judge_periods(reply.json()["periods"], source, to, port)
+                periods = _ask_history(http, source, to, self._protocol, port)
+                self._judge_periods(periods, source, to, port)
 
     def _apply(self) -> list[Packet]:
         document = copy.deepcopy(self._generator.document)

@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 
 from tests.support.daemon.stack import Stack
+from tests.support.differential import forwarding
 from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
 from tests.support.differential.changes import Version, list_changes
@@ -16,6 +17,7 @@ from tests.support.differential.draft import Document
 from tests.support.differential.edits.policy import add_rule
 from tests.support.differential.generator import Generator
 from tests.support.differential.held_links import WeakPoint, held, name_link
+from tests.support.differential.history_answers import judge_last_period
 from tests.support.differential.interruptions import OpenConnections
 from tests.support.differential.layout import Place, list_places
 from tests.support.differential.outside import forget_neighbours
@@ -119,6 +121,25 @@ class Trial:
         changes = list(list_changes(old, self._version))
         self.tally.judge("validate", not changes, f"a rule without effect decides about {changes[:1]}")
         self.tally.counts["deleted rules"] += deleted
+
+    def forward(self) -> None:
+        """Add an endpoint that forwards packets for a while, and judge `never`, `history` and `trace`."""
+        random = Random(f"forwarder {self._seed}")
+        document = forwarding.with_annex(self._document, random)
+        file = self._file.with_stem("annex")
+        file.write_text(json.dumps(document))
+        self._stack.apply(file)
+        packets = forwarding.list_annex_packets(document, self._protocol)
+        for with_nat in (False, True):
+            self.tally.step = f"seed {self._seed}, with a forwarder ({with_nat=})\n{json.dumps(document)}"
+            forwarding.start_forwarding(with_nat=with_nat)
+            probed = probe(document, self._protocol, packets, lambda _: ())
+            forwarding.judge_never(document, self._protocol, probed.arrivals, self.tally)
+            with self._stack.http() as http:
+                judge_last_period(http, self._protocol, probed.fates, random, self.tally)
+                forwarding.judge_traces(http, document, self._protocol, probed.fates, self.tally)
+        self._tell("after the forwarder")
+        self._apply()
 
     def leak(self) -> None:
         self._tell("with a leak")
