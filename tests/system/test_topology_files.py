@@ -80,7 +80,7 @@ def test_the_text_follows_applies_other_writes_and_rollbacks(stack: Stack, tmp_p
 
     (stack.state_dir / "text.key").write_text("damaged")
     file.write_text(text)
-    assert "text.key is damaged" in stack.call("apply", str(file), "--yes").stderr
+    assert "text.key is damaged" in stack.cli("apply", str(file), "--yes")
     (stack.state_dir / "text.key").unlink()
 
 
