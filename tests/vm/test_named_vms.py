@@ -51,6 +51,7 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     assert " web1 " in said and f"web1:{WEB1}" not in said
     for line in ("conns web1", "flows --port web1", "status web1", "show web1", "verify shop --from web1"):
         assert f" web1:{WEB1}" not in stack.cli(*line.split()), line
+    assert "~ network web: " in stack.cli("vm", "address", "web1", "10.1.0.60", "--dry-run", code=2)
     groups = stack.json("verify", "shop", "--from", "web/web1", "--to", "db", "--probe")["groups"]
     assert {end for group in groups for end in group["members"]} == {f"web1:{WEB1}", "db:eth0"}
     for source, allowed_port, blocked_port in (("web1", "5432", "6379"), ("app1", "6379", "5432")):

@@ -14,14 +14,7 @@ from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.connections import ConnectionView, MacView
 from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.health import Health, HealthView
-from vswitchctl.model.views.objects import (
-    AddressView,
-    InterfaceView,
-    NatView,
-    NodeView,
-    RouteView,
-    ShortNameView,
-)
+from vswitchctl.model.views.objects import AddressView, InterfaceView, NatView, NodeView, RouteView
 from vswitchctl.model.views.trace import FaultView
 from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart
 
@@ -69,8 +62,6 @@ def _is_partly_foreign(view: View, owned: TenantPart) -> bool:
     match view:
         case InterfaceView() | NodeView() | RouterView():
             return view.entity not in owned.entities
-        case ShortNameView():
-            return Section.INTERFACES.id(view.name) not in owned.entities
         case AddressView() | RouteView(kind="connected"):
             return view.network not in owned.document.networks
         case NatView() if view.target:

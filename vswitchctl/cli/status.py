@@ -150,7 +150,7 @@ def _closing_lines(view: StatusView, verbose: bool = False) -> Iterator[str]:
     for line in status_warnings(view, verbose=verbose):
         yield f"Warning: {line}"
     if view.warnings:
-        yield "A warning is not a fault. To list or accept the warnings, see: vswitchctl warning --help"
+        yield "The last line leaves out the warnings. To list or accept them, see: vswitchctl warning --help"
     if verbose:
         yield from accepted_lines(view)
     count = len(view.problems)

@@ -22,7 +22,7 @@ from vswitchctl.model.views.topology import TopologyDocument
 OWN = {
     "tenants": ["red"],
     "networks": ["red-lan"],
-    "nodes": ["red1", "red2"],
+    "nodes": ["red1", "red2", "red3"],
     "interfaces": ["eth0"],
     "acls": ["red-acl"],
     "groups": ["red-clients"],
@@ -32,13 +32,22 @@ OWN = {
 FOREIGN = {
     "tenants": ["blue"],
     "networks": ["blue-lan", "wan"],
-    "nodes": ["blue1", "br-blue", "wan-blue", "up-blue", "blue0", "blue9"],  # The last two are NICs.
+    "nodes": ["blue1", "blue3", "br-blue", "wan-blue", "up-blue", "blue0", "blue9"],  # The last two are NICs.
     "acls": ["blue-acl"],
     "groups": ["blue-clients", "both-blue"],
     "qos": ["blue-gold"],
 }
+VMS = {
+    f"{tenant}3": {
+        "kind": "vm",
+        "tenant": tenant,
+        "domain": f"{tenant}-vm3",
+        "interfaces": {mac: {"network": f"{tenant}-lan"}},
+    }
+    for tenant, mac in (("red", "52:54:00:00:09:01"), ("blue", "52:54:00:00:09:02"))
+}
 SITE = SHARED | {
-    "nodes": SHARED["nodes"] | {"up-blue": {"kind": "uplink", "interface": "blue9", "network": "wan"}},
+    "nodes": SHARED["nodes"] | VMS | {"up-blue": {"kind": "uplink", "interface": "blue9", "network": "wan"}},
     "links": [*SHARED["links"], {"ends": ["up-blue", "br-a"]}],
 }
 TWIN = {"shared": "twin"}
@@ -98,7 +107,7 @@ def without_clashes(api: ServedTls) -> dict[str, Any]:
 
 
 def test_a_tenant_reads_all_of_its_objects_and_nothing_else(without_clashes: dict[str, Any]) -> None:
-    expected = OWN | {"interfaces": ["red1:eth0", "red2:eth0"]}
+    expected = OWN | {"interfaces": ["red1:eth0", "red2:eth0", "red3:52:54:00:00:09:01"]}
     for section, names in expected.items():
         views = without_clashes["GET /acls:summary" if section == "acls" else f"GET /{section}"]
         assert [view["name"] for view in views] == names

@@ -18,6 +18,7 @@ from vswitchctl.cli.common.context import Invocation
 from vswitchctl.cli.main import app
 from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.guesses import GROUPS, LISTING_COMMANDS, translate
+from vswitchctl.cli.parsing.tasks import TASKS
 from vswitchctl.errors import UserError
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -58,6 +59,12 @@ def test_an_option_may_be_repeated_if_no_value_is_lost() -> None:
 @pytest.mark.parametrize("line", sorted({line for lines in EXAMPLES.values() for line in lines}))
 def test_each_example_parses(line: str) -> None:
     assert parse(line).command_path.split()[1] == line.split(maxsplit=1)[0]
+
+
+@pytest.mark.parametrize("advice", TASKS.values())
+def test_each_command_in_the_advice_on_a_task_parses(advice: str) -> None:
+    for line in re.findall(r"vswitchctl ([^'|]+)", advice):
+        parse(line)
 
 
 def test_the_tables_match_the_commands() -> None:

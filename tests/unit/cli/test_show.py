@@ -218,10 +218,11 @@ def test_tenants_that_share_an_outside_network_see_nothing_of_each_other() -> No
     assert [word for word in ("edge", "web", "client", "198.51.100.11") if word in texts["site"]] == []
 
 
-def test_the_only_nic_of_a_vm_has_the_name_of_the_vm_except_in_json(cli: CommandLine) -> None:
+def test_the_only_nic_of_a_vm_has_the_name_of_the_vm_except_in_documents(cli: CommandLine) -> None:
     for text in (cli.run("show", "interfaces").out, cli.on_terminal("show", "interfaces", columns=200).out):
         assert "app " in text and f"app:{MAC}" not in text
-    assert f"app:{MAC}" in cli.run("show", "interface", "app", "--json").out
+    for line in ("show interface app --json", "show interface app -o yaml", "node show shop app"):
+        assert f"app:{MAC}" in cli.run(*line.split()).out, line
     two_nics = SHOP.replace("150/24}", '150/24}, "52:54:00:00:00:02": {network: web, ip: 10.1.0.151/24}')
     assert not list(short_name_views(Stored(load_text(two_nics, "yaml", "shop.yaml").require(), 1, {})))
 
@@ -231,6 +232,7 @@ def test_only_whole_names_are_shortened(cli: CommandLine) -> None:
     kept = f'interfaces/{nic} web/{nic} my-{nic} {nic}--br0 br0--{nic} {nic}.101 {nic}:80 "{nic}"'
     with short_names(lambda: Client(cli.socket)):
         assert display_line(f"{nic}: to shop/{nic} ({nic}), {nic}.") == "app: to shop/app (app), app."
-        assert display_line(kept) == kept
+        for line in (kept, f"members: [a, {nic}, b]", f"from: {{interface: {nic}}}", f"write 'to: {nic}'"):
+            assert display_line(line) == line
     with short_names(lambda: Client(cli.directory / "no.sock")):
         assert display_line(nic) == nic

@@ -1,7 +1,8 @@
 """Show the only NIC of a VM as 'vm1' instead of 'vm1:52:54:00:aa:00:01'.
 
 The API keeps the full name, which stays valid when the VM gets another NIC. Only a whole word is shortened,
-so entity IDs and quoted values, which users copy into commands and files, stay as they are.
+so entity IDs and values in quotes or brackets, which users copy into commands and files, stay as they are.
+Documents, JSON and YAML are never shortened.
 """
 
 from __future__ import annotations
@@ -19,7 +20,11 @@ from vswitchctl.runtime.control_characters import escape_line
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
 
-_NIC: Final = re.compile(r"(?<![^\s(])[\w./-]+(:[0-9a-f]{2}){6}(?![\w-]|[.:]\w)")
+_NIC: Final = re.compile(
+    r"(?<![^\s(])[\w./-]+(:[0-9a-f]{2}){6}"
+    r"(?![\w'\"-]|[.:]\w)"  # The word ends here.
+    r"(?![^\[{]*[\]}])"  # No open bracket closes after it.
+)
 
 _READ_NAMES: Final = ContextVar[Callable[[], Mapping[str, str]]]("read_short_names", default=dict)
 

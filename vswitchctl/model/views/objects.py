@@ -82,6 +82,8 @@ class InterfaceView(DeclaredView):
 class ShortNameView(View):
     """The only interface of a VM, for which commands print and accept the name of the node."""
 
+    owner = "interfaces/{name}"
+
     topology: str
     name: str
     node: str
