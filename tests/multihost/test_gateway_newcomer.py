@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -12,6 +13,11 @@ from tests.support.lab.nat_site import SERVER, THREE_HOSTS, NatSite
 from tests.support.waiting import until
 from vswitchctl.features.lan.uplink_timers import LISTEN_TIME, PROBATION_TIME
 from vswitchctl.runtime.time_scale import scaled
+
+INTERVAL = 0.05
+
+MAX_HANDOVER_LOSS = scaled(0.7)
+"""The former host notices the heartbeats of its successor within this many seconds."""
 
 
 def without(host: str) -> str:
@@ -35,20 +41,31 @@ def test_hosts_that_start_together_agree_at_once(lab: NatSite) -> None:
 @pytest.mark.parametrize(
     ("host", "incumbent"), [("hv2", "hv3"), ("hv3", "hv2")], ids=["standby", "preferred"]
 )
-def test_an_added_host_costs_the_others_no_packet(lab: NatSite, host: str, incumbent: str) -> None:
+def test_an_added_host_costs_the_others_packets_only_in_its_handover(
+    lab: NatSite, host: str, incumbent: str
+) -> None:
     lab.apply(without(host))
     lab.wait_for_active(incumbent)
     ping = "ip", "netns", "exec", "guest", "ping", "-q", "-W2"
     until(lambda: lab.succeeds("hv1", *ping, "-c1", SERVER), "NAT works")
     known = len(lab.changes(host))
-    # The pings end before a preferred host takes over. That handover only has to keep the connections.
-    count = round(15 * PROBATION_TIME)
-    with lab.old_download(), lab.process("hv1", *ping, "-i0.05", f"-c{count}", SERVER) as pings:
+    # The first pings end before a preferred host takes over, and the others outlast that handover.
+    count = round(0.75 * PROBATION_TIME / INTERVAL)
+    long_count = round(2 * PROBATION_TIME / INTERVAL) if host == "hv3" else count
+    with (
+        lab.old_download(),
+        lab.process("hv1", *ping, f"-i{INTERVAL}", f"-c{count}", SERVER) as pings,
+        lab.process("hv1", *ping, f"-i{INTERVAL}", f"-c{long_count}", SERVER) as long_pings,
+    ):
         began = time.monotonic()
         lab.apply(THREE_HOSTS)
         lab.wait_for_active("hv3")
         assert host != "hv3" or time.monotonic() - began > PROBATION_TIME
+        assert host != "hv3" or long_pings.poll() is None
         assert f"{count} packets transmitted, {count} received" in pings.communicate()[0]
+        (received,) = re.findall(r"(\d+) received", long_pings.communicate()[0])
+        print(f"{received} of {long_count} pings were answered")
+        assert (long_count - int(received)) * INTERVAL <= MAX_HANDOVER_LOSS
     expected = ["gateway.taken"] if host == "hv3" else []
     assert [event["kind"] for event in lab.changes(host)[known:]] == expected
 

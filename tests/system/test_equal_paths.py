@@ -107,6 +107,7 @@ def test_a_thousand_flows_split_no_worse_than_60_to_40(
     assert len(appctl(stack, "dpctl/dump-flows").splitlines()) < 200
 
 
+@pytest.mark.both_datapaths
 def test_a_retransmission_timeout_moves_connections_only_on_the_kernel_datapath(
     stack: Stack, apply: Apply, datapath: str
 ) -> None:
