@@ -212,6 +212,7 @@ class Loop:
                 step=self._step,
                 facts=self.state.submitted,
                 verdicts=self._verdicts,
+                rerouted=self._rerouting.times,
                 holders=InstalledHolders(self.zones.holders, self._numbers.holders),
                 settings={} if self._settings is None else self._settings.attempts(),
                 dirty_bridges=self.replica.dirty(),

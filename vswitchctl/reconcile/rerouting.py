@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import time
+from collections.abc import Collection, Mapping
+from typing import Final
 
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import RetryableError
@@ -16,6 +18,9 @@ from vswitchctl.pipeline.tables import L2_LEARNED
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.topology.queries.infrastructure import infrastructure_links
 
+MAX_TIMES: Final = 32
+"""This many changes are remembered, which covers the time between two runs of the fault detectors."""
+
 
 class Rerouting:
     """Surrounds the flow update of a reconcile pass with the steps that a change of the trees needs."""
@@ -24,11 +29,14 @@ class Rerouting:
         self._openflow = openflow
         self._outdated = set[str]()
         """The bridges that may have learned MAC addresses along a former tree."""
+        self.times: Mapping[str, tuple[float, ...]] = {}
+        """See `Snapshot.rerouted`. Other threads read the mapping, so it is replaced instead of changed."""
 
     def leave_trees(
         self, before: DesiredState, desired: DesiredState, existing: Collection[str], flows: FlowPass
     ) -> None:
         """Update the bridges first whose links leave a tree, so that the old and the new form no loop."""
+        self._note_times(before, desired)
         leaving = set[str]()
         for topology, trees in desired.trees.items():
             former = before.trees.get(topology)
@@ -45,6 +53,15 @@ class Rerouting:
         bridges = sorted(leaving.intersection(existing, desired.flows))
         if bridges:
             flows.correct_ahead(desired, bridges, existing)
+
+    def _note_times(self, before: DesiredState, desired: DesiredState) -> None:
+        times = {}
+        for topology, trees in desired.trees.items():
+            known = self.times.get(topology, ())
+            if before.trees.get(topology, trees) != trees:
+                known += (time.monotonic(),)
+            times[topology] = known[-MAX_TIMES:]
+        self.times = times
 
     def forget_addresses(self, intent: Intent, desired: DesiredState, flows: FlowPass) -> None:
         """Delete the MAC addresses that bridges have learned from each other along a former tree.

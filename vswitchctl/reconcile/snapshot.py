@@ -64,6 +64,8 @@ class Snapshot:
     facts: SubmittedFacts = field(default_factory=dict)
     verdicts: LinkVerdicts = field(default_factory=LinkVerdicts)
     """The links, tunnels and uplinks of this host that were unusable in the last reconcile pass."""
+    rerouted: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
+    """The monotonic times of the latest changes of each topology's paths."""
     holders: InstalledHolders = field(default_factory=InstalledHolders)
     """The holders whose connections, learned flows and counters are on the switch."""
     settings: Mapping[type, Attempt] = field(default_factory=dict)

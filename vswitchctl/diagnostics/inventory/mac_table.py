@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.flow import CountedFlow, Flow, table_id
+from vswitchctl.model.flow import CountedFlow, Flow, FlowKey, table_id
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
@@ -134,6 +134,10 @@ class Macs:
 
     def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
         """Yield a bridge's learned MAC addresses and blocked MAC addresses, filtered by the query."""
+        return (view for _, view in self.learned_by_key(bridge, flows))
+
+    def learned_by_key(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[tuple[FlowKey, MacView]]:
+        """Yield the same entries as `learned`, each with the key of its flow."""
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
@@ -146,7 +150,7 @@ class Macs:
         for flow in flows:
             view = self._decode_flow(stored, tags, bridge, flow)
             if view is not None and self._matches_query(view) and self._query.kind in (None, view.kind):
-                yield view
+                yield flow.key, view
 
     def _decode_flow(
         self, stored: Stored, tags: Mapping[int, str], bridge: str, flow: CountedFlow

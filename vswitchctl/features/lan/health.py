@@ -18,6 +18,7 @@ from vswitchctl.diagnostics.health.underlay_layout import (
 from vswitchctl.diagnostics.health.uplinks import observe_uplinks, uplink_blocks, uplink_view
 from vswitchctl.diagnostics.inventory.mac_table import Macs
 from vswitchctl.features.lan.bpdus import find_bpdu_ports, report_bpdus
+from vswitchctl.features.lan.echoes import discard_echoes
 from vswitchctl.features.lan.gateway_layout import gateways_of
 from vswitchctl.features.lan.health_gateways import GatewayObserver
 from vswitchctl.features.lan.health_vlans import VlanObserver, select_paths
@@ -67,7 +68,9 @@ def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
     macs = Macs(names, MacQuery())
     views: list[MacView] = []
     for bridge in macs.bridges:
-        views += macs.learned(bridge, sources.mac_table.learned_flows(bridge))
+        flows = sources.mac_table.learned_flows(bridge)
+        flows_without_echoes = discard_echoes(sources.loop.at(bridge), names, macs, bridge, flows)
+        views += macs.learned(bridge, flows_without_echoes)
     views.sort(key=attrgetter("topology", "network", "mac", "bridge", "port"))
     learned = [view for view in views if view.kind == "learned"]
     refused = [view for view in views if view.kind == "refused"]
