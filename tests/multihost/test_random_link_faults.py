@@ -1,8 +1,10 @@
-"""Random faults of links, tunnels and uplinks on three hosts, each of which has a detour."""
+"""Random faults of links, tunnels and uplinks on three hosts, also without the database."""
 
 from __future__ import annotations
 
+import json
 import random
+import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -11,9 +13,13 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.lab.detour_site import VLANS, DetourSite, Traffic
+from tests.support.lab.detour_site import CALM_TIME, VLANS, DetourSite, Traffic
 from tests.support.soak.options import chosen_seeds
-from tests.support.waiting import until_no_problems
+from tests.support.traffic.frames import socket_in
+from tests.support.waiting import until, until_no_problems
+from vswitchctl import frames
+from vswitchctl.features.lan.echoes import MAX_LAG
+from vswitchctl.pipeline.tables import L2_LEARNED
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.bridge_links import link_ports
 
@@ -134,6 +140,7 @@ def wait_until_all_is_well(lab: DetourSite, traffic: Traffic, link: tuple[str, s
     lab.wait_for_active(lab.order[0])
     traffic.measure_outage(time.monotonic(), SLOW)
     assert not lab.failed_links()
+    assert not lab.api("hv1", "/events:latest?kind=mac.duplicate")
     assert set(traffic.count_broadcasts().values()) == {1}
 
 
@@ -176,3 +183,76 @@ def run_faults(lab: DetourSite, seed: int, is_short: bool) -> None:
             except AssertionError as error:
                 error.add_note(f"The seed is {seed}, and the fault is: {fault.name}")
                 raise
+
+
+def wait_for_words(lab: DetourSite, host: str, words: str) -> None:
+    def differences() -> list[str]:
+        status = " ".join(lab.output(host, "vswitchctl", "status").split())
+        return [] if words in status else [status]
+
+    until_no_problems(differences, f"status says '{words}'", SLOW)
+
+
+@pytest.mark.soak_on_kernel
+def test_a_host_without_the_database_returns_to_its_uplink_only_as_the_last_path(lab: DetourSite) -> None:
+    link = "br-2", "rack-br-2"
+    with lab.traffic() as traffic:
+
+        def lost_on_the_lan() -> list[str]:
+            assert max(traffic.count_broadcasts().values()) == 1
+            return [pair for pair in traffic.lost() if "inner-2" not in pair]
+
+        wait_until_all_is_well(lab, traffic, link)
+        for _ in range(3):
+            until(lambda: not lab.failed_links(), "the uplink is in use")
+            with unplugged(lab, "uplink2-0"):
+                until(lambda: lab.failed_links() == {link}, "the uplink is avoided")
+        with unplugged(lab, "mgmt2"):
+            for state in ("is in use because no other path was left", "has not recorded its recovery"):
+                with unplugged(lab, "link2"):
+                    began = time.monotonic()
+                    until_no_problems(lost_on_the_lan, "the uplink carries the traffic", 3 * FAST)
+                    print(f"the last path works after {time.monotonic() - began:.1f} s")
+                    wait_for_words(lab, "hv2", state)
+                    assert not lost_on_the_lan()
+                # The other hosts still send through the tunnels, so the host must return to its detour.
+                until_no_problems(lost_on_the_lan, "the tunnels return without a loop")
+                wait_for_words(lab, "hv2", "works again, but stays out of use until the intent database")
+                traffic.measure_outage(time.monotonic(), FAST)
+                assert set(traffic.count_broadcasts().values()) == {1}
+        deadline = time.monotonic() + SLOW
+        while lab.failed_links() and time.monotonic() < deadline:
+            outage = traffic.measure_outage(time.monotonic(), CALM_TIME + FAST)
+            print(f"the last loss was after {outage:.1f} s")
+        wait_until_all_is_well(lab, traffic, link)
+
+
+@pytest.mark.soak_on_kernel
+def test_a_frame_that_returns_during_a_change_of_the_paths_is_no_second_device(lab: DetourSite) -> None:
+    """The printer sends the echo, because a real one depends on a race between the hosts."""
+    link = "br-3", "rack-br-3"
+    (device,) = json.loads(lab.run("hv3", "ip", "-j", "-n", "plain-3", "link", "show", "eth0"))
+    echo = frames.rarp_request(bytes.fromhex(device["address"].replace(":", "")))
+
+    def is_reported() -> bool:
+        return "a second device" in " ".join(lab.output("hv3", "vswitchctl", "doctor").split())
+
+    def is_learned() -> bool:
+        table = f"table={L2_LEARNED.id},dl_dst={device['address']}"
+        return "hard_timeout" in lab.run("hv3", "ovs-ofctl", "-O", "OpenFlow14", "dump-flows", "br-3", table)
+
+    with socket_in(str(lab.site.namespace("printer")), socket.AF_PACKET, socket.SOCK_RAW) as printer:
+
+        def send_echo() -> bool:
+            printer.sendto(echo, ("eth0", 0))
+            return is_learned()
+
+        with unplugged(lab, "uplink3-0"):
+            until(lambda: link in lab.failed_links(), "the uplink is avoided")
+        until(lambda: not lab.failed_links(), "the uplink is in use")
+        until(send_echo, "the bridge records the echo")
+        time.sleep(MAX_LAG)
+        assert not is_reported()
+        until(lambda: not is_learned(), "the record is deleted", SLOW)
+        until(send_echo, "the bridge records a real duplicate")
+        until(is_reported, "the duplicate is reported", SLOW)

@@ -21,7 +21,9 @@ from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.joined_nics.claims import Claims, nic_identities
 from vswitchctl.intent.joined_nics.notes import NO_NOTES, read_notes
 from vswitchctl.intent.reports.own_rows import (
+    LinkReport,
     LocalHandovers,
+    find_unrecorded_links,
     moves,
     read_failed_tunnels,
     read_joined_nics,
@@ -100,6 +102,7 @@ class Replica:
         self.handed: LocalHandovers | None = None
         """The VMs that have left this host (see `hand_over`)."""
         self._shutting_down: frozenset[str] = frozenset()
+        self._overdue_links: LinkReport | None = None
         self._expected: Part | None = None
         """The rows of the topology that this daemon is creating (see `expect`)."""
         self._complete_revisions = dict[UUID, int]()
@@ -144,6 +147,7 @@ class Replica:
             failed_tunnels = self._same_failed_tunnels(read_failed_tunnels(self._idl.tables, topologies))
             maintenance = read_maintenance(self._idl.tables) | self._shutting_down
             missed_uplinks = read_missed_uplinks(self._idl.tables, topologies)
+            unrecorded = find_unrecorded_links(self._idl.tables, self._host, self._overdue_links)
             decoded = {
                 name: entry.current(
                     joined,
@@ -151,6 +155,7 @@ class Replica:
                     failed_tunnels.get(name, NONE_FAILED),
                     maintenance,
                     missed_uplinks.get(name, frozenset()),
+                    unrecorded.get(name),
                 )
                 for name, entry, joined in joined_topologies
             }
@@ -236,6 +241,14 @@ class Replica:
         if handed == self.handed:
             return False
         self.handed = handed
+        self._idl.unread = True
+        return True
+
+    def set_overdue_links(self, report: LinkReport | None) -> bool:
+        """Note the report of failed links that this host cannot write, and return whether it has changed."""
+        if report == self._overdue_links:
+            return False
+        self._overdue_links = report
         self._idl.unread = True
         return True
 

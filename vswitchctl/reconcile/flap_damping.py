@@ -130,7 +130,7 @@ class FlapDamping:
 
     def extend(self, verdicts: LinkVerdicts, intent: Intent, done: Pass, now: float) -> LinkVerdicts:
         """Note the failures in `verdicts`, and return them with a verdict for each port that must wait."""
-        ports = _ports_by_link(done.desired, intent)
+        ports = ports_by_link(done.desired, intent)
         self._note_changes({link.topology for link in ports}, intent, now)
         self._histories = {
             part: history
@@ -217,7 +217,7 @@ def _has_new_session(ports: Iterable[PortKey], done: Pass) -> bool:
     return any(port not in done.desired.lan_uplinks and port not in resumed for port in ports)
 
 
-def _ports_by_link(desired: DesiredState, intent: Intent) -> _Ports:
+def ports_by_link(desired: DesiredState, intent: Intent) -> _Ports:
     ports = defaultdict[LinkId, list[PortKey]](list)
     for links in (desired.tunnels, desired.lan_uplinks, desired.monitored_links):
         for port, (topology, a, b) in links.items():

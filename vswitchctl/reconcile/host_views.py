@@ -34,6 +34,7 @@ def _select_fields(stored: Stored, layout: Topology) -> dict[str, object]:
         "zones": look_up_each(stored.zones, zone_users),
         "home": stored.home,
         "failed": stored.failed,
+        "recovered": stored.recovered,
         "maintenance": stored.maintenance,
         "missed_uplinks": stored.missed_uplinks,
     }

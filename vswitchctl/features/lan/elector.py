@@ -283,7 +283,10 @@ class Elector(PassWorker):
         if is_down:
             state = replace(state, active=frozenset())
         in_maintenance = self._loop.host in stored.maintenance
-        if timers.is_returning(now, is_away=in_maintenance or is_down or seat.is_flapping(snapshot)):
+        # The peers leave out an uplink that the database calls failed, so they would not yield to it.
+        is_left_out = any(seat.uplink.name in link for link in stored.recovered)
+        is_away = in_maintenance or is_down or is_left_out or seat.is_flapping(snapshot)
+        if timers.is_returning(now, is_away=is_away):
             state = replace(state, standing=Standing.MAINTENANCE if in_maintenance else Standing.RETURNING)
         # The standings after CUT_OFF are RETURNING and MAINTENANCE, and a higher one is worse.
         is_leaving = state.standing > Standing.CUT_OFF and state.standing > before.standing

@@ -26,6 +26,10 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.uplink_findings import MissedUplink
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
+from vswitchctl.topology.graph.last_paths import UnrecordedLinks
+
+LinkReport = frozenset[tuple[str, str, str]]
+"""All failures that a host reports, each as its topology and its two ends."""
 
 
 class LocalHandovers(NamedTuple):
@@ -114,6 +118,27 @@ def read_failed_tunnels(tables: Any, intent: Intent) -> Mapping[str, FailedLinks
         by_topology[row.topology].add((row.a, row.b))
         by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
     return {topology: frozenset(pairs) for topology, pairs in by_topology.items()}
+
+
+def find_unrecorded_links(tables: Any, host: str, report: LinkReport | None) -> Mapping[str, UnrecordedLinks]:
+    """Compare a host's overdue report with its rows, for the topologies in which a link has recovered."""
+    if report is None:
+        return {}
+    rows = tables[FAILED_TUNNEL].rows.values()
+    recorded = frozenset(
+        (row.topology, row.a, row.b) for row in rows if row.host == host and not is_hold(row)
+    )
+    recovered = recorded - report
+    return {
+        topology: UnrecordedLinks(
+            host, _links_in(topology, report - recorded), _links_in(topology, recovered)
+        )
+        for topology, _, _ in recovered
+    }
+
+
+def _links_in(topology: str, report: LinkReport) -> FailedLinks:
+    return frozenset((a, b) for name, a, b in report if name == topology and not MissedUplink.from_ends(a, b))
 
 
 def read_missed_uplinks(tables: Any, intent: Intent) -> Mapping[str, frozenset[MissedUplink]]:

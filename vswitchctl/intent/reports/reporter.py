@@ -10,6 +10,8 @@ from functools import partial
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.reports.overdue_links import OverdueLinks
+from vswitchctl.intent.reports.own_rows import LinkReport
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.migrations import Departure, MigrationView
 from vswitchctl.runtime.worker import Worker
@@ -39,7 +41,9 @@ class Reporter:
         """The function that writes each queued report, by the report's subject."""
         self._written: dict[str, Callable[[], None]] = {}
         """The last attempted write of each subject, which is repeated if the database loses a report."""
-        self._failed_tunnels: frozenset[tuple[str, str, str]] | None = None
+        self._failed_tunnels: LinkReport | None = None
+        self._overdue_links = OverdueLinks(store)
+        self._overdue_links.start()
         self._last_error = ""
         self._retry_time = 0.0
         self._worker = Worker("intent-reports", self._write_next)
@@ -62,11 +66,12 @@ class Reporter:
         """Queue a report of the topologies that this host removed. See `IntentDatabase.report_removed`."""
         self._enqueue("removed topologies", partial(self._store.report_removed, there, failed))
 
-    def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
+    def report_tunnels(self, failed: LinkReport) -> None:
         """Queue a report of this host's failed tunnels. See `IntentDatabase.report_tunnels`."""
         if failed != self._failed_tunnels:
             self._failed_tunnels = failed
-            self._enqueue("tunnels", partial(self._store.report_tunnels, failed))
+            self._overdue_links.expect(failed)
+            self._enqueue("tunnels", partial(self._report_tunnels, failed))
 
     def keep_migrations(self, came: tuple[MigrationView, ...], left: tuple[Departure, ...]) -> None:
         """Queue a write of this host's migration records. See `IntentDatabase.keep_migrations`."""
@@ -78,6 +83,7 @@ class Reporter:
         Queued reports are not written. The daemon reports its status again at its next start.
         """
         self._worker.close()
+        self._overdue_links.close()
 
     def _enqueue(self, subject: str, write: Callable[[], None]) -> None:
         with self._lock:
@@ -96,6 +102,10 @@ class Reporter:
         else:
             with self._lock:  # The topology is gone, so its report must not be repeated.
                 self._written.pop(f"topology/{topology}", None)
+
+    def _report_tunnels(self, failed: LinkReport) -> None:
+        self._store.report_tunnels(failed)
+        self._overdue_links.confirm(failed)
 
     def _write_next(self) -> float | None:
         """Write one pending report. Return the seconds until the next run, or None if the queue is empty."""

@@ -13,6 +13,7 @@ from vswitchctl.intent.joined_nics.rows import JoinedNicsCommand, write_joined_n
 from vswitchctl.intent.joined_nics.seals import SealCommand, select_open_handovers
 from vswitchctl.intent.reports.migration_rows import MigrationRows, records_as_rows
 from vswitchctl.intent.reports.own_rows import (
+    LinkReport,
     LocalHandovers,
     handover,
     moves,
@@ -90,7 +91,7 @@ class ReportStore(IntentClient):
         self._connection.idl.reporting_host = self.host
         self._connection.on_lost_report = lost
 
-    def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
+    def report_tunnels(self, failed: LinkReport) -> None:
         """Report this host's failed links, each given as (topology, bridge, bridge).
 
         A tunnel is skipped if its remote host has never run a daemon. This avoids a flood of reports while a
@@ -112,6 +113,13 @@ class ReportStore(IntentClient):
             if end_hosts <= registered:
                 rows.append({"topology": name, "a": bridge, "b": other_bridge})
         self._write_own_rows(FailureReportsCommand(self._replica, self.host, FAILED_TUNNEL, rows))
+
+    def set_overdue_links(self, report: LinkReport | None) -> None:
+        """Let this host use its last paths although `report_tunnels` has not succeeded. None ends that."""
+        with self._connection.lock:
+            has_changed = self._replica.set_overdue_links(report)
+        if has_changed:
+            self._connection.call(self._connection.on_change)
 
     def foreign_tunnel_reports(self) -> list[TunnelReport]:
         """Return the reports of failed tunnels whose host manages neither end. Raises Unreachable."""

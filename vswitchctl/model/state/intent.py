@@ -91,6 +91,8 @@ class Stored:
     """These include the numbers of removed links, which no other link may get."""
     missed_uplinks: frozenset[MissedUplink] = frozenset()
     """The uplinks that do not reply to other hosts. Only an uplink's own host turns that into a failure."""
+    recovered: frozenset[tuple[str, str]] = frozenset()
+    """The failures that this host has reported and cannot withdraw. `failed` lacks its last paths."""
 
     @property
     def declared(self) -> Topology:

@@ -14,7 +14,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_verdicts import Symptom, Verdict
 from vswitchctl.model.state.uplink_findings import MissedUplink
 from vswitchctl.reconcile.silent_uplinks import LanUplink
-from vswitchctl.topology.graph.failed_tunnels import FailedLinks, failed_in_network
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks, failed_in_network, with_hold
+from vswitchctl.topology.graph.last_paths import UnrecordedLinks, avoided_links
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 from vswitchctl.topology.load import load_text
 
@@ -89,6 +90,51 @@ def test_no_sequence_of_reports_lets_lagging_hosts_form_a_loop() -> None:
     # This is why no host may report the uplink of another.
     blaming_each_other = {"br-1": {"br-2"}, "br-2": {"br-1"}, "br-3": set()}
     assert has_loop({bridge: view_of[frozenset(state)] for bridge, state in blaming_each_other.items()})
+
+
+def tunnels_of(bridge: str) -> FailedLinks:
+    return frozenset(tunnel for tunnel in combinations(BRIDGES, 2) if bridge in tunnel)
+
+
+def avoided_by(
+    bridge: str, recorded: FailedLinks, failed: FailedLinks, recovered: FailedLinks
+) -> FailedLinks:
+    unrecorded = UnrecordedLinks(f"hv{bridge[-1]}", failed, recovered)
+    return avoided_links(Stored(SITE, 1, {}, failed=recorded), unrecorded)
+
+
+@pytest.mark.parametrize(
+    ("part", "others"),
+    [
+        (("br-1", "rack-br-1"), tunnels_of("br-1")),
+        (failed_in_network("rack-br-1", "db"), tunnels_of("br-1")),
+        (("br-1", "br-2"), frozenset({("br-1", "br-3")})),
+        (("br-1", "leaf"), frozenset({("leaf", "spare")})),
+    ],
+)
+def test_a_host_without_the_database_returns_only_to_its_last_path(
+    part: tuple[str, str], others: FailedLinks
+) -> None:
+    recorded = frozenset({part})
+    assert avoided_by("br-1", recorded, others, recorded) == others
+    assert avoided_by("br-1", recorded, frozenset(), recorded) == recorded
+    held = with_hold(recorded, part)
+    assert avoided_by("br-1", held, others, recorded) == held
+
+
+def test_hosts_that_return_without_the_database_form_no_loop() -> None:
+    """Each host may take any of its tunnels for dead, although all of them carry frames."""
+    for uplinks in (*combinations(BRIDGES, 1), *combinations(BRIDGES, 2), BRIDGES):
+        recorded = lacking("db", *uplinks)
+        choices = []
+        for bridge in BRIDGES:
+            views = {recorded}
+            for size in range(3):
+                for dead in combinations(tunnels_of(bridge), size):
+                    views.add(avoided_by(bridge, recorded, frozenset(dead), recorded & lacking("db", bridge)))
+            choices.append([paths("db", view) for view in views])
+        for chosen in product(*choices):
+            assert not has_loop(dict(zip(BRIDGES, chosen, strict=True))), uplinks
 
 
 @pytest.mark.parametrize("vid", [None, 100])
