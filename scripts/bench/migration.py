@@ -216,6 +216,10 @@ def main() -> None:
     found = measured(ways, chosen.rounds, chosen.others, Console(stderr=True))
     if chosen.table or chosen.only_ours:
         Console().print(table(found))
+        survived, opened = _connections(found["ours"], (*KINDS, *TRANSLATED))
+        if survived < opened:
+            sys.exit(f"The check failed: with vswitchctl, only {survived} of {opened} connections survived.")
+        print(f"The check passed: with vswitchctl, all {opened} connections survived.")
         return
     for name, moves in found.items():
         print(name, *moves, sep="\n  ")
