@@ -54,7 +54,7 @@ def test_only_the_destination_can_take_back_its_verdict(open_ui: Callable[..., P
 
 
 def test_a_path_that_cannot_be_traced_says_why(open_ui: Callable[..., Page]) -> None:
-    page = open_ui("path")
+    page = open_ui("path", expected=["status of 400.*/trace"])
     for source, protocol, message in (
         ("10.30.1.11", "icmp", "Enter one of these names: three-hosts/blue-1, three-hosts/red-1"),
         ("203.0.113.9", "icmp", "no uplink leads to it"),
