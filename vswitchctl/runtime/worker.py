@@ -96,8 +96,11 @@ class Worker:
             try:
                 timeout = self._work()
             except VswitchctlError as error:
-                LOG.warning("the background task '%s' failed and will be retried: %s", self._name, error)
                 self._count_failure(error.message, TOLERATED_SECONDS)
+                # A task can fail once because a change has just deleted what it was reading.
+                has_lasted = time.monotonic() - self._failing_since >= RETRY_SECONDS
+                level = logging.WARNING if has_lasted else logging.INFO
+                LOG.log(level, "the background task '%s' failed and will be retried: %s", self._name, error)
                 timeout = RETRY_SECONDS
             except Exception as error:  # Keep the thread running even if the task has a bug.
                 LOG.exception(

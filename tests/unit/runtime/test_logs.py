@@ -124,7 +124,8 @@ def test_lines_say_which_entity_or_bridge_they_are_about() -> None:
     calls = [call for file in files for call in ast.walk(ast.parse(file.read_text())) if logs(call)]
     bare = [call for call in calls if "extra" not in {keyword.arg for keyword in call.keywords}]
     assert len(calls) > len(bare) + 10
-    assert {ast.literal_eval(call.args[0]) for call in bare} == OF_NOTHING
+    messages = [call.args[1 if call.func.attr == "log" else 0] for call in bare]
+    assert set(map(ast.literal_eval, messages)) == OF_NOTHING
 
 
 def logs(node: ast.AST) -> TypeGuard[ast.Call]:

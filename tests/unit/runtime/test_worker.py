@@ -110,3 +110,10 @@ def test_a_stopped_task_is_no_longer_reported(task: Task) -> None:
     task.worker.stop()
     task.results.put(KeyError("web"))
     until(lambda: not failing_tasks(), "the report ends")
+
+
+def test_an_expected_error_is_a_warning_only_if_the_retry_fails_too(task: Task, monkeypatch, caplog) -> None:
+    monkeypatch.setattr("vswitchctl.runtime.worker.RETRY_SECONDS", 0.3)
+    caplog.set_level("INFO")
+    task.end_runs(Unreachable("it is silent"), 2)
+    assert [record.levelname for record in caplog.records] == ["INFO", "WARNING"]
