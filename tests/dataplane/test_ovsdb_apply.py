@@ -15,6 +15,8 @@ from tests.support.commands import run
 from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, database
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
+from vswitchctl.drivers.ovsdb.removal_batches import MAX_SLEEPS
+from vswitchctl.drivers.ovsdb.vifs import FORMER_KEY
 from vswitchctl.model.state.resources import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.reconcile.device_diff import difference
 
@@ -524,3 +526,25 @@ def test_a_qos_of_ours_that_is_altered_or_gone_is_drift(
         assert driver.apply([change(key, port("p1"), observed.owned.ports[key])]) == []
         assert driver.read_until(lambda it: not it.owned.ports[key].drift).owned.ports[key] == port("p1")
         assert ovs.vsctl("get", "qos", ovs.vsctl("get", "port", "p1", "qos"), "type") == "linux-noop"
+
+
+def test_the_switch_applies_a_large_removal_in_small_steps(
+    ovs: Ovs, driver: WatchedDriver, host_ns: HostNamespace
+) -> None:
+    names = [f"p{number}" for number in range(3 * MAX_SLEEPS)]
+    veths(host_ns, *names)
+    driver.apply([add("br-a"), add("bystander"), *(add(PortKey("br-a", name)) for name in names)])
+    assert driver.wait_applied(WAIT)
+    removals = [one for one in remove_all(driver.read()) if one.key != "bystander"]
+    # A port of libvirt must not return to a bridge that a later step deletes.
+    for name in names:
+        ovs.vsctl("set", "Interface", name, f"external_ids:{FORMER_KEY}=br-a")
+    before = len(records(ovs))
+    steps: list[int] = []
+
+    assert driver.apply(removals, steps.append) == []
+    assert driver.wait_applied(WAIT)
+
+    assert steps == [MAX_SLEEPS, MAX_SLEEPS, MAX_SLEEPS, 1]
+    assert re.findall("next_cfg|cur_cfg", str(records(ovs)[before:])) == ["next_cfg", "cur_cfg"] * 4
+    assert ovs.vsctl("list-br") == "bystander"

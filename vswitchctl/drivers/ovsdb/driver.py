@@ -27,6 +27,7 @@ from vswitchctl.drivers.ovsdb.port_commands import (
 )
 from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
+from vswitchctl.drivers.ovsdb.removal_batches import divide_removals
 from vswitchctl.drivers.ovsdb.sflow import SetSflowSourcesCommand
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
@@ -140,8 +141,9 @@ class OvsdbDriver:
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
         """Write changes to bridges and ports to the database, and return the changes that failed.
 
-        All changes go into one transaction. If a row is invalid, the transaction is split until that row is
-        isolated. Call `wait_applied` afterwards to wait for ovs-vswitchd.
+        All changes go into one transaction, unless `divide_removals` divides them. If a row is invalid, the
+        transaction is split until that row is isolated. Call `wait_applied` afterwards to wait for
+        ovs-vswitchd.
 
         After an Unreachable error, read the state again, because some changes may have been stored.
         """
@@ -149,10 +151,15 @@ class OvsdbDriver:
         if failures:
             failed_ids = {id(failure.change) for failure in failures}
             changes = [change for change in changes if id(change) not in failed_ids]
-        pending = [_sort_changes(changes)] if changes else []
+        if not changes:
+            return failures
+        pending = divide_removals(_sort_changes(changes), self._current_snapshot().observed)
+        pending.reverse()
+        awaits_switch = len(pending) > 1
+        removals = [change for change in changes if change.action is Action.REMOVE]
         while pending:
             batch = pending.pop()
-            batch_failures, refusal = self._transact(batch)
+            batch_failures, refusal = self._transact(batch, removals)
             if refusal is not None and len(batch) > 1 and refusal.error in _ONE_ROW_ERRORS:
                 half = len(batch) // 2
                 # `pending` is a stack, so the first half is tried first.
@@ -165,6 +172,9 @@ class OvsdbDriver:
                 failures += [Failure(change, reason) for change in batch if id(change) not in reported_ids]
             if progress is not None:
                 progress(len(batch))
+            if awaits_switch and pending:
+                # ovs-vswitchd would otherwise apply several batches at once. One timeout ends the waiting.
+                awaits_switch = self.wait_applied(CALL_SECONDS)
         return failures
 
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
@@ -329,13 +339,16 @@ class OvsdbDriver:
             )
         return self._refresh()
 
-    def _transact(self, changes: Sequence[Change]) -> tuple[list[Failure], TransactionRefused | None]:
+    def _transact(
+        self, changes: Sequence[Change], removals: Sequence[Change]
+    ) -> tuple[list[Failure], TransactionRefused | None]:
         """Write the changes in one transaction, and return the pair (failures, error).
 
         `failures` lists the changes that could not be made. `error` is set if the database rejected the
-        entire transaction.
+        entire transaction. `removals` includes those of later transactions, so that no port of libvirt
+        returns to a bridge that is about to be deleted.
         """
-        index = IndexRowsCommand(self._api, self._snapshot_for_writing, changes)
+        index = IndexRowsCommand(self._api, self._snapshot_for_writing, [*changes, *removals])
         commands = [_COMMANDS[change.action, change.kind](index, change) for change in changes]
         started = time.monotonic()
         succeeded = False
