@@ -9,6 +9,7 @@ from tests.support.lab.labs import Lab
 from tests.support.lab.member_and_host import pair, status_of
 from tests.support.lab.releases import installed
 from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.samples.encrypted_site import encrypted_site
 from tests.support.waiting import until
 from vswitchctl.intent.reports.migration_grants import GrantedRequest
 
@@ -43,3 +44,14 @@ def test_a_stopped_daemon_sends_nothing_but_the_previous_release_does(pair: Lab,
     pair.run("hv2", "env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl", "up")
     until(lambda: pair.in_sync("hv2"), "hv2 is in sync")
     assert unsent_pairs(pair, "hv1") == {}
+    # The previous release takes only 128 pairs at a time, from a host as from a client.
+    site = encrypted_site(encryption="none")
+    for number in range(10, 21):
+        interface = {"network": "web", "ip": f"10.1.0.{number}/24", "acls": "mute"}
+        site["nodes"][f"n{number}"] = {**site["nodes"]["two"], "interfaces": {"eth0": interface}}
+    site["acls"] = {"mute": [{"direction": "in", "action": "deny"}, {"direction": "out", "action": "allow"}]}
+    (tmp_path / "site.json").write_text(json.dumps(site))
+    pair.run("hv1", "vswitchctl", "apply", str(tmp_path / "site.json"), "--yes")
+    command = ("vswitchctl", "ping", "--all", "--timeout", "1")
+    assert "39 replied (.), 143 got no reply (X)" in pair.on("hv1", *command).stdout
+    assert "37 replied (.), 132 got no reply (X)" in pair.on("hv2", *command).stdout

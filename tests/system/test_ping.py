@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -186,10 +187,31 @@ def test_the_wait_for_an_app_is_no_loss_and_no_round_trip_time(stack: Stack, tmp
 
 
 def test_many_pairs_do_not_overload_a_slow_app(stack: Stack, tmp_path: Path) -> None:
-    apply(stack, tmp_path, lan(11, network="lan", controller=f"unix:{tmp_path}/.vswitchctl/app.sock"))
+    apply(stack, tmp_path, lan(13, network="lan", controller=f"unix:{tmp_path}/.vswitchctl/app.sock"))
     with controller(tmp_path, {"busy.py": BUSY_HUB}):
         result_of(stack, "h1", "h2", "--timeout", "60")
-        assert "110 pairs: 110 replied" in stack.cli("ping", "--all")
+        assert "156 pairs: 156 replied" in stack.cli("ping", "--all")
+
+
+def test_pairs_that_an_app_connects_late_get_the_whole_timeout(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, lan(13, network="lan", controller=f"unix:{tmp_path}/.vswitchctl/app.sock"))
+    with controller(tmp_path, {"slow.py": SLOW_APP.replace("spawn_after(1,", "spawn_after(6,")}):
+        assert "156 pairs: 156 replied" in stack.cli("ping", "--all", "--timeout", "60")
+
+
+def test_silent_pairs_share_one_timeout(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path, lan(36))
+    mute = {f"h{number}" for number in range(1, 31)}
+    for node in mute:
+        run("ip", "netns", "exec", node, "sysctl", "net.ipv4.icmp_echo_ignore_all=1")
+    began = time.monotonic()
+    results = stack.json("ping", "--all", "--timeout", "4", code=1)["results"]
+    assert time.monotonic() - began < 9 * 4, "each of the nine batches of silent pairs has had a timeout"
+    assert len(results) == 36 * 35
+    for result in results:
+        is_mute = result["to"].removesuffix(":eth0") in mute
+        expected = ("unreachable", "no reply within 4 s") if is_mute else ("ok", "")
+        assert (result["status"], result["reason"]) == expected, result
 
 
 def test_many_pairs_leave_only_the_static_neighbours(stack: Stack, tmp_path: Path) -> None:

@@ -387,11 +387,12 @@ class Client(Transport):
 
     def ping(self, request: PingRequest) -> PingView:
         """Send real pings, and wait until each has got its reply or has timed out."""
-        from vswitchctl.model.views.ping import MAX_DURATION, PingView
+        from vswitchctl.model.views.ping import PingView
 
         headers = {"Content-Type": "application/json"}
-        content = request.model_dump_json().encode()
-        with self.call("POST", "/pings", {}, headers, content, REPLY_TIMEOUT + MAX_DURATION) as response:
+        content = request.model_dump_json(exclude_defaults=True).encode()
+        timeout = REPLY_TIMEOUT + request.max_duration
+        with self.call("POST", "/pings", {}, headers, content, timeout) as response:
             return self._parse(response.content, PingView)
 
     def acls(self) -> tuple[AclRuleView, ...]:

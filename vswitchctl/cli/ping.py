@@ -182,14 +182,41 @@ def _pairs_of(topology: str, tenants: dict[str, list[InterfaceView]]) -> list[Pi
     return pairs
 
 
-def _ping_all(client: Client, topology: str, pairs: Sequence[PingPair], options: dict[str, Any]) -> PingView:
-    """Send the pairs in several requests. On a terminal, show the progress in the meantime."""
-    from vswitchctl.model.views.ping import MAX_PAIRS, PingRequest, PingResult, PingView
+def _in_blocks(pairs: Sequence[PingPair]) -> list[PingPair]:
+    """Sort the pairs into blocks of 8 by 8 endpoints, so that a batch has to enter few namespaces."""
+    blocks: dict[str, int] = {}
+    for pair in pairs:
+        blocks.setdefault(pair.source, len(blocks) // 8)
+    return sorted(pairs, key=lambda pair: sorted((blocks[pair.source], blocks[pair.to])))
 
-    results: list[PingResult] = []
+
+def _ping_all(client: Client, topology: str, pairs: Sequence[PingPair], options: dict[str, Any]) -> PingView:
+    """Try all pairs quickly, and then let the silent ones wait for their timeout together."""
+    from vswitchctl.model.views.ping import (
+        BATCH,
+        MAX_PINGS,
+        PingRequest,
+        PingResult,
+        PingView,
+        send_to_any_release,
+    )
+
+    results: dict[PingPair, PingResult] = {}
+
+    def send(chosen: Sequence[PingPair], *, quick: bool) -> None:
+        size = BATCH if quick else MAX_PINGS // options["count"]
+        for start in range(0, len(chosen), size):
+            if quick:
+                status.update(f"ping: {start} of {len(pairs)} pairs are done")
+            batch = tuple(chosen[start : start + size])
+            request = PingRequest.model_construct(pairs=batch, quick=quick, **options)
+            results.update(zip(batch, send_to_any_release(client.ping, request).results, strict=True))
+
     with console(err=True).status("ping") as status:
-        for start in range(0, len(pairs), MAX_PAIRS):
-            status.update(f"ping: {start} of {len(pairs)} pairs are done")
-            batch = tuple(pairs[start : start + MAX_PAIRS])
-            results += client.ping(PingRequest.model_construct(pairs=batch, **options)).results
-    return PingView(topology=topology, results=tuple(results))
+        silent = pairs
+        if len(pairs) > BATCH:
+            send(_in_blocks(pairs), quick=True)
+            silent = [pair for pair, result in results.items() if result.status == "unreachable"]
+        status.update(f"ping: waiting for replies to {len(silent)} of {len(pairs)} pairs")
+        send(silent, quick=False)
+    return PingView(topology=topology, results=tuple(results[pair] for pair in pairs))

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import errno
-import logging
 import socket
 import time
-from collections import defaultdict, deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
-from operator import contains
+from itertools import islice
 from typing import Final
 
+from vswitchctl.diagnostics.verification.ping_neighbours import PingedNeighbours
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair
 from vswitchctl.diagnostics.verification.probe import ARRIVAL_TIMEOUT
 from vswitchctl.diagnostics.verification.probe_traffic import (
@@ -21,27 +20,25 @@ from vswitchctl.diagnostics.verification.probe_traffic import (
     ProbeRequest,
     run_at_endpoint,
 )
-from vswitchctl.diagnostics.verification.reachability import first_addresses
-from vswitchctl.drivers.netlink.neighbours import forget_neighbours
-from vswitchctl.errors import UserError
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
-from vswitchctl.model.state.owner import Owner
-from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.ping import INTERVAL, MAX_PAIRS, MAX_TIMEOUT, MIN_GAP, PingResult
-from vswitchctl.runtime.logs import about
-from vswitchctl.topology.queries.emulated_links import longest_delay
+from vswitchctl.model.topology import Namespace, Topology
+from vswitchctl.model.views.ping import BATCH, INTERVAL, MAX_GAP, MAX_TIMEOUT, PingRequest, PingResult
+from vswitchctl.runtime.grouping import group_by
+from vswitchctl.topology.queries.controllers import controlled_bridges
+from vswitchctl.topology.queries.emulated_links import emulated_links, longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
-LOG = logging.getLogger(__name__)
-
 MANY_PAIRS: Final = 32
-"""After pinging more pairs than this, the endpoints forget the neighbours that they have pinged.
+"""After pinging more pairs than this, the endpoints forget the neighbours that they have pinged."""
 
-All namespaces share one neighbour cache with the host, which holds 1,024 entries by default (gc_thresh3 in
-arp(7)). The pairs of 33 endpoints would fill it, and then the host itself could resolve no address.
-"""
+BURST: Final = 16
+"""This many pings leave together, because the userspace datapath polls all ports whenever it wakes."""
+
+MIN_GAP: Final = 0.0005
+GAP_DECAY: Final = 0.9
+QUICK_GAPS: Final = 20
+"""A quick request gives up if this many gaps pass without a new reply."""
 
 
 def default_timeout(topology: Topology) -> float:
@@ -51,12 +48,13 @@ def default_timeout(topology: Topology) -> float:
 
 
 def send_pings(
-    topology: Topology, pairs: Collection[ChosenPair], absent: Collection[str], count: int, timeout: float
+    topology: Topology, pairs: Collection[ChosenPair], absent: Collection[str], request: PingRequest
 ) -> dict[ChosenPair, PingResult]:
-    """Ping each pair until it gets a first reply, and then `count` times.
+    """Ping each pair until it gets a first reply, and then `request.count` times.
 
     No socket is opened in the nodes of `absent`, so any reply from their addresses counts as theirs.
     """
+    timeout = request.timeout or default_timeout(topology)
     probes = {pair: _probe_of(pair) for pair in pairs}
     with ExitStack() as stack:
         exchange = Exchange(topology, {probe: [pair.to] for pair, probe in probes.items()}, absent, stack)
@@ -64,17 +62,17 @@ def send_pings(
         asked = [probe for probe in probes.values() if probe not in replies.unasked]
         unrouted = _find_unrouted(topology, asked)
         sendable = [probe for probe in asked if probe not in unrouted]
-        _await_first_replies(exchange, sendable, timeout)
-        answered = [probe for probe in sendable if probe in replies.answered]
-        _send_counted_pings(exchange, answered, count, timeout)
-    if len(probes) > MANY_PAIRS:
-        _forget_pinged_neighbours(topology, pairs, absent)
+        sender = _Sender(topology, exchange, probes, absent)
+        waited = sender.await_first_replies(sendable, timeout, quick=request.quick)
+        sender.send_counted_pings(request.count, timeout)
+    if request.quick or len(probes) > MANY_PAIRS:
+        sender.forget_neighbours()
     results = {}
     for pair, probe in probes.items():
         if probe in unrouted:
             results[pair] = pair.unreachable("the source has no route to the address")
         else:
-            results[pair] = _result(pair, replies, count, timeout)
+            results[pair] = _result(pair, replies, request.count, waited)
     return results
 
 
@@ -91,75 +89,123 @@ def _find_unrouted(topology: Topology, probes: Sequence[ProbeRequest]) -> set[Pr
     """
     unrouted = set()
 
-    def look_up(probe: ProbeRequest) -> None:
-        family = socket.AF_INET if probe.traffic.version == 4 else socket.AF_INET6
-        with socket.socket(family, socket.SOCK_DGRAM) as sock:
-            # Connecting a datagram socket only looks up the route, and sends nothing.
-            if sock.connect_ex((probe.address, 0)) == errno.ENETUNREACH:
-                unrouted.add(probe)
+    def look_up(own_probes: Sequence[ProbeRequest]) -> None:
+        for probe in own_probes:
+            family = socket.AF_INET if probe.traffic.version == 4 else socket.AF_INET6
+            with socket.socket(family, socket.SOCK_DGRAM) as sock:
+                # Connecting a datagram socket only looks up the route, and sends nothing.
+                if sock.connect_ex((probe.address, 0)) == errno.ENETUNREACH:
+                    unrouted.add(probe)
 
-    for probe in probes:
-        run_at_endpoint(topology, probe.source, partial(look_up, probe))
+    for source, own_probes in group_by(probes, lambda probe: probe.source).items():
+        run_at_endpoint(topology, source, partial(look_up, own_probes))
     return unrouted
 
 
-def _await_first_replies(exchange: Exchange, probes: Sequence[ProbeRequest], timeout: float) -> None:
-    """Repeat the pings, because a controller may delay or drop packets while it installs their flows.
+class _Sender:
+    """Sends pings as fast as their replies return.
 
-    Each ping waits briefly for its reply before the next pair has its turn, and each new reply restarts the
-    timeout. Otherwise, the pings themselves would overload an app, and healthy pairs would look unreachable.
+    A ping holds back later ones until it has its reply, or for a gap that follows the time of the latest
+    replies. Otherwise, the pings would overload an app or a link, and healthy pairs would look unreachable.
     """
-    answered = exchange.replies.answered
-    limit = time.monotonic() + MAX_PAIRS * MIN_GAP + MAX_TIMEOUT
-    deadline = limit
-    unsent = set(probes)
-    turns = deque(probes)
-    while turns and time.monotonic() < min(deadline, limit):
-        probe = turns.popleft()
-        if probe in answered:
-            continue
-        turns.append(probe)
-        known_replies = len(answered)
-        exchange.ping(probe, sequence=0)
-        exchange.receive(max(INTERVAL / len(turns), MIN_GAP), until=partial(contains, answered, probe))
-        if probe in unsent or len(answered) > known_replies:
-            deadline = time.monotonic() + timeout
-        unsent.discard(probe)
 
+    def __init__(
+        self,
+        topology: Topology,
+        exchange: Exchange,
+        probes: Mapping[ChosenPair, ProbeRequest],
+        absent: Collection[str],
+    ) -> None:
+        self._exchange = exchange
+        self._answered = exchange.replies.answered
+        self._round_trips = exchange.replies.round_trips
+        self._pairs = {probe: pair for pair, probe in probes.items()}
+        self._neighbours = PingedNeighbours(topology, absent)
+        is_fragile = controlled_bridges(topology) or emulated_links(topology)
+        self._burst = 1 if is_fragile or len(probes) <= MANY_PAIRS else BURST
+        self._first_gap = MAX_GAP if is_fragile else MIN_GAP
+        self._gap = self._first_gap
+        namespaces = {node for node in absent if isinstance(topology.nodes[node], Namespace)}
+        self._remote = {probe for pair, probe in probes.items() if split_end(pair.to).node in namespaces}
 
-def _send_counted_pings(
-    exchange: Exchange, probes: Sequence[ProbeRequest], count: int, timeout: float
-) -> None:
-    """Send the pings evenly spaced, because a burst could overflow the queue of a slow link."""
+    def await_first_replies(self, probes: Sequence[ProbeRequest], timeout: float, *, quick: bool) -> float:
+        """Repeat the pings, because a controller may delay or drop packets while it installs their flows.
 
-    def is_complete() -> bool:
-        # Each probe also has the reply with the sequence number 0.
-        return all(len(exchange.replies.round_trips[probe]) > count for probe in probes)
+        Each new reply restarts the time to wait. Return that time.
+        """
+        limit = time.monotonic() + len(probes) * MAX_GAP + MAX_TIMEOUT
+        deadline = limit
+        patience = timeout
+        repeats = 0
+        while silent := [probe for probe in probes if probe not in self._answered]:
+            for burst in self._bursts(silent):
+                if time.monotonic() >= (min(deadline, limit) if repeats else limit):
+                    return patience
+                gap = min(self._gap * (repeats + 1), MAX_GAP)
+                if quick:
+                    patience = min(QUICK_GAPS * self._gap, timeout)
+                elif self._remote.intersection(burst):
+                    gap = MAX_GAP  # The target's host learns a neighbour, which only time removes there.
+                if repeats:
+                    gap = max(gap, min(INTERVAL, patience) / len(silent))
+                known_replies = len(self._answered)
+                self._ping([probe for probe in burst if probe not in self._answered], sequence=0)
+                self._await_replies(burst, gap, sequence=0)
+                has_new_reply = len(self._answered) > known_replies
+                self._adapt_gap(has_new_reply)
+                if has_new_reply or not repeats:
+                    deadline = time.monotonic() + patience
+            repeats += 1
+        return patience
 
-    for sequence in range(1, count + 1):
+    def send_counted_pings(self, count: int, timeout: float) -> None:
+        """Ping the pairs that have a first reply, including those that get it in the meantime."""
+        sent: list[ProbeRequest] = []
+
+        def has_batch_or_all_replies() -> bool:
+            # Each probe also has the reply with the sequence number 0.
+            return len(self._answered) > len(sent) or all(len(self._round_trips[one]) > count for one in sent)
+
+        while batch := list(islice(self._answered, len(sent), len(sent) + BATCH)):
+            sent += batch
+            self._send_batch(batch, count)
+            self._exchange.receive(timeout, until=has_batch_or_all_replies)
+
+    def _send_batch(self, probes: Sequence[ProbeRequest], count: int) -> None:
+        """Send the pings evenly spaced, because they could otherwise overflow the queue of a slow link."""
+        for sequence in range(1, count + 1):
+            for burst in self._bursts(probes):
+                self._ping(burst, sequence)
+                self._await_replies(burst, INTERVAL / len(probes), sequence=count)
         for probe in probes:
-            exchange.ping(probe, sequence)
-            exchange.receive(INTERVAL / len(probes), until=is_complete)
-    exchange.receive(timeout, until=is_complete)
+            self._await_replies([probe], MAX_GAP, sequence=count)
 
+    def forget_neighbours(self) -> None:
+        if self._remote:
+            time.sleep(INTERVAL)  # Other hosts start later, and their pings create the same entries here.
+        self._neighbours.forget()
 
-def _forget_pinged_neighbours(
-    topology: Topology, pairs: Collection[ChosenPair], absent: Collection[str]
-) -> None:
-    endpoints = topology.endpoints()
-    neighbours = defaultdict[str, set[str]](set)
-    for pair in pairs:
-        neighbours[pair.source].add(pair.address)
-        if split_end(pair.to).node not in absent:
-            neighbours[pair.to].update(first_addresses(endpoints[pair.source]).values())
-    for end, addresses in neighbours.items():
-        try:
-            run_at_endpoint(topology, end, partial(forget_neighbours, split_end(end).interface, addresses))
-        except (UserError, OSError) as error:
-            owner = Owner(topology.name, Section.INTERFACES.id(end))
-            LOG.info(
-                "cannot clear the neighbour cache of %s after its pings: %s", end, error, extra=about(owner)
-            )
+    def _bursts(self, probes: Sequence[ProbeRequest]) -> list[Sequence[ProbeRequest]]:
+        return [probes[start : start + self._burst] for start in range(0, len(probes), self._burst)]
+
+    def _ping(self, probes: Sequence[ProbeRequest], sequence: int) -> None:
+        for probe in probes:
+            self._neighbours.use(self._pairs[probe])
+            self._exchange.ping(probe, sequence)
+
+    def _await_replies(self, probes: Sequence[ProbeRequest], gap: float, sequence: int) -> None:
+        def have_arrived() -> bool:
+            return all(probe in self._answered and sequence in self._round_trips[probe] for probe in probes)
+
+        self._exchange.receive(gap * len(probes), until=have_arrived)
+
+    def _adapt_gap(self, has_new_reply: bool) -> None:
+        """Follow a slow reply at once, and speed up gradually. Silence only leads back to the first gap."""
+        target = min(self._gap, self._first_gap)
+        if has_new_reply:
+            latest = next(reversed(self._round_trips.values()))
+            target = 2 * latest[0] / self._burst
+        self._gap = min(max(target, self._gap * GAP_DECAY**self._burst, MIN_GAP), MAX_GAP)
 
 
 def _result(pair: ChosenPair, replies: ProbeReplies, count: int, timeout: float) -> PingResult:

@@ -6,13 +6,14 @@ import threading
 from collections import defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final
 
 from pydantic import ValidationError
 
 from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS, Peers
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
-from vswitchctl.diagnostics.verification.ping import default_timeout, send_pings
+from vswitchctl.diagnostics.verification.ping import send_pings
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair, choose_pairs
 from vswitchctl.errors import Conflict, Forbidden, Unreachable, VswitchctlError
 from vswitchctl.intent.full_replica import Database
@@ -21,14 +22,14 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Namespace
-from vswitchctl.model.views.ping import MAX_DURATION, PingPair, PingRequest, PingResult, PingView
+from vswitchctl.model.views.ping import PingPair, PingRequest, PingResult, PingView, send_to_any_release
 from vswitchctl.runtime.time_scale import scaled
 
 MAX_RUNNING: Final = 4
-"""A daemon takes part in at most this many requests, which limits it to about 2,500 pings per second."""
+"""A daemon takes part in at most this many requests at the same time."""
 
 _PATH: Final = "/api/v1/pings"
-_REPLY_TIMEOUT: Final = MAX_DURATION + scaled(10.0)
+_REPLY_TIMEOUT: Final = scaled(10.0)
 
 _Results = dict[ChosenPair, PingResult]
 
@@ -87,9 +88,7 @@ class PingService:
             is_here = hosts.get(name, "") in ("", self._peers.host)
             if not (is_here and isinstance(node, Namespace)) or node.external:
                 absent.add(name)
-        return send_pings(
-            topology, pairs, absent, request.count, request.timeout or default_timeout(topology)
-        )
+        return send_pings(topology, pairs, absent, request)
 
     def _ping_there(
         self, host: str, stored: Stored, pairs: Sequence[ChosenPair], request: PingRequest
@@ -97,12 +96,12 @@ class PingService:
         name = stored.topology.name
         named = tuple(PingPair(source=f"{name}/{pair.source}", to=f"{name}/{pair.to}") for pair in pairs)
         try:
-            results = self._ask(host, request.model_copy(update={"pairs": named}))
+            view = send_to_any_release(partial(self._ask, host), request.model_copy(update={"pairs": named}))
         except VswitchctlError as error:
             return {pair: pair.unknown(f"host '{host}' reported no pings: {error}") for pair in pairs}
-        return dict(zip(pairs, results, strict=True))
+        return dict(zip(pairs, view.results, strict=True))
 
-    def _ask(self, host: str, request: PingRequest) -> tuple[PingResult, ...]:
+    def _ask(self, host: str, request: PingRequest) -> PingView:
         """Let another host send pings, and check that it reports on exactly the pairs of the request."""
         try:
             with self._local_store.grant(GrantedRequest(self._peers.host, host, "POST", _PATH)) as secret:
@@ -111,7 +110,7 @@ class PingService:
                     method="POST",
                     headers={"content-type": "application/json", GRANT_HEADER: secret},
                     content=request.model_dump_json().encode(),
-                    seconds=_REPLY_TIMEOUT,
+                    seconds=request.max_duration + _REPLY_TIMEOUT,
                 )
                 reply = self._peers.ask(host, peer_request)
             view = PingView.model_validate_json(b"".join(reply.lines()))
@@ -125,4 +124,4 @@ class PingService:
         asked = [(pair.source, pair.to) for pair in request.pairs]
         if asked != [(f"{view.topology}/{one.source}", f"{view.topology}/{one.to}") for one in view.results]:
             raise Unreachable("its daemon replied about other endpoints")
-        return view.results
+        return view

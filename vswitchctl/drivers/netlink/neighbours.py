@@ -4,31 +4,45 @@ from __future__ import annotations
 
 import errno
 import socket
+import struct
 from collections.abc import Collection
+from contextlib import closing
+from ipaddress import ip_address
+from typing import Final
 
-from pyroute2 import IPRoute, NetlinkError
-from pyroute2.netlink.rtnl.ndmsg import NUD_NOARP, NUD_PERMANENT
+from pyroute2.netlink import NLM_F_DUMP, NLM_F_REQUEST, rtnl
+from pyroute2.netlink.rtnl.ndmsg import NUD_NOARP, NUD_PERMANENT, ndmsg
+
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.message import HEADER, attribute_numbers, request
+from vswitchctl.drivers.netlink.parse import attributes
+
+NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
+"""The family, ifindex, state, flags and type in `struct ndmsg` of linux/neighbour.h."""
+
+NDA: Final = attribute_numbers(ndmsg)
+
+
+def list_neighbours(channel: Channel, family: int) -> list[bytes]:
+    """Return the entries of an address family, where AF_UNSPEC means IPv4 and IPv6. Raises ApplyError."""
+    header = HEADER.pack(HEADER.size + NEIGHBOUR.size, rtnl.RTM_GETNEIGH, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    return channel.dump_by(header + NEIGHBOUR.pack(family, 0, 0, 0, 0))
 
 
 def forget_neighbours(device: str, addresses: Collection[str]) -> None:
-    """Forget what a device of the thread's namespace has learned about the addresses. Raises OSError.
+    """Forget what a device of the thread's namespace has learned about the addresses.
 
-    Static entries stay, because the user has configured them.
+    Static entries stay, because the user has configured them. Raises OSError and ApplyError.
     """
-    index = socket.if_nametoindex(device)
-    try:
-        with IPRoute() as iproute:
-            for entry in list(iproute.get_neighbours(ifindex=index)):
-                is_static = entry["state"] & (NUD_PERMANENT | NUD_NOARP)
-                if entry.get("NDA_DST") in addresses and not is_static:
-                    _delete(iproute, entry["family"], index, entry.get("NDA_DST"))
-    except NetlinkError as error:
-        raise OSError(error.code, str(error)) from error
-
-
-def _delete(iproute: IPRoute, family: int, index: int, address: str) -> None:
-    try:
-        iproute.neigh("del", family=family, ifindex=index, dst=address)
-    except NetlinkError as error:
-        if error.code != errno.ENOENT:  # The entry has just expired.
-            raise
+    packed = {ip_address(address).packed for address in addresses}
+    with closing(Channel(0)) as channel:
+        device_index = channel.index(device)
+        deletions = []
+        for entry in list_neighbours(channel, socket.AF_UNSPEC):
+            _, index, state, _, _ = NEIGHBOUR.unpack_from(entry)
+            is_learned = index == device_index and not state & (NUD_PERMANENT | NUD_NOARP)
+            if is_learned and attributes(entry, NEIGHBOUR.size)[NDA["NDA_DST"]] in packed:
+                deletions.append(request(rtnl.RTM_DELNEIGH, 0, entry))
+        for error in channel.run(deletions):
+            if error is not None and error.errno != errno.ENOENT:  # The entry may just have expired.
+                raise error

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from collections.abc import Callable
+from typing import Final, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
+from vswitchctl.errors import UserError
 from vswitchctl.model.views.common import RequestBody, View
 
-MAX_PAIRS: Final = 128
+MAX_PINGS: Final = 16384
+"""The limit for the pairs of a request, multiplied by its count."""
+
+BATCH: Final = 128
+"""This many pairs send their counted pings at the same time."""
+
 MAX_COUNT: Final = 100
 MAX_TIMEOUT: Final = 60.0
 INTERVAL: Final = 0.2
 """The seconds between two pings of a pair."""
 
-MIN_GAP: Final = 0.025
-"""The seconds for which a first ping that has no reply yet holds back the next pair."""
-
-MAX_DURATION: Final = MAX_PAIRS * MIN_GAP + 2 * MAX_TIMEOUT + MAX_COUNT * INTERVAL
-"""A request waits for the first replies, sends the counted pings, and waits for their replies."""
+MAX_GAP: Final = 0.025
+"""A ping that has no reply yet holds back the next pair for at most this many seconds."""
 
 
 class PingPair(RequestBody):
@@ -31,7 +35,7 @@ class PingPair(RequestBody):
 class PingRequest(RequestBody):
     """A request to send pings. The endpoints of all pairs must belong to one topology."""
 
-    pairs: tuple[PingPair, ...] = Field(min_length=1, max_length=MAX_PAIRS)
+    pairs: tuple[PingPair, ...] = Field(min_length=1, max_length=MAX_PINGS)
     count: int = Field(
         1, ge=1, le=MAX_COUNT, description="The number of pings that each pair sends after its first reply."
     )
@@ -44,6 +48,25 @@ class PingRequest(RequestBody):
         le=MAX_TIMEOUT,
         description="The seconds to wait for a reply. Default: 6, and more if links emulate a delay.",
     )
+    quick: bool = Field(
+        False,
+        description=(
+            "Wait only briefly for the first replies. Repeat the unreachable pairs of all quick requests in "
+            "one ordinary request, so that they share one timeout."
+        ),
+    )
+
+    @model_validator(mode="after")
+    def _limit_pings(self) -> Self:
+        if len(self.pairs) * self.count > MAX_PINGS:
+            raise ValueError(f"a request can have at most {MAX_PINGS} counted pings; send several requests")
+        return self
+
+    @property
+    def max_duration(self) -> float:
+        """Return a limit for the seconds that the first replies, the pings and their replies take."""
+        batches = len(self.pairs) // BATCH + 1
+        return 2 * MAX_TIMEOUT + batches * (3 * BATCH * MAX_GAP + self.count * INTERVAL)
 
 
 class PingResult(View):
@@ -76,3 +99,20 @@ class PingView(View):
 
     topology: str
     results: tuple[PingResult, ...]
+
+
+def send_to_any_release(send: Callable[[PingRequest], PingView], request: PingRequest) -> PingView:
+    """Send a request, and if the daemon refuses it, send it again in batches."""
+    # Allowance for 0.11.0: its daemon takes only one batch, and refuses the field `quick` from a client.
+    try:
+        return send(request)
+    except UserError:
+        if len(request.pairs) <= BATCH and not request.quick:
+            raise
+    results: list[PingResult] = []
+    for start in range(0, len(request.pairs), BATCH):
+        view = send(
+            request.model_copy(update={"pairs": request.pairs[start : start + BATCH], "quick": False})
+        )
+        results += view.results
+    return PingView(topology=view.topology, results=tuple(results))

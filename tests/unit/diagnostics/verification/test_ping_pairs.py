@@ -92,3 +92,10 @@ def test_the_timeout_allows_for_two_delayed_round_trips() -> None:
     # Two round trips pass the only delayed link four times.
     assert default_timeout(site(delay="2s").topology) == plain + 4 * 2
     assert default_timeout(site(delay="60s").topology) == MAX_TIMEOUT
+
+
+def test_many_pairs_cannot_also_have_many_pings() -> None:
+    pair = PingPair(source="a", to="b")
+    PingRequest(pairs=(pair,) * 128, count=100)
+    with pytest.raises(ValueError, match="at most 16384 counted pings"):
+        PingRequest(pairs=(pair,) * 164, count=100)
