@@ -82,6 +82,9 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         until(lambda: host.succeeds(*fetch, f"{address}:22"), "the host reaches the port of SSH")
         show(page, "node/local/vm1")
         expect(rows(page, "Interfaces").get_by_role("link").first).to_have_text("vm1")
+        show_path(page, "host", "vm1")
+        expect(page.locator(".verdict")).to_contain_text("reaches vm1")
+        expect(page.locator(".verdict")).not_to_contain_text(MAC)
 
         show(page, "routers/nat")
         change_with_form(page, "Add port forward", {"Outside port": "8080", "Target": "vms/vm1:80"})

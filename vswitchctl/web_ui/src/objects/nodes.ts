@@ -48,6 +48,11 @@ export function interfaceLabel(topology: string, name: string): string {
   return node?.kind === "vm" && node.interfaces.join() === name ? node.name : name;
 }
 
+/** Show each NIC in a text of the daemon under its label. */
+export function withLabels(topology: string, text: string): string {
+  return text.replaceAll(/[\w.-]+(:[0-9a-f]{2}){6}/g, (name) => interfaceLabel(topology, name));
+}
+
 /** Return the object that an entity such as "interfaces/web1:eth0" belongs to. */
 export function objectOf({ topology, entity }: { topology: string; entity: string }): ObjectRef | undefined {
   const [, section, name] = /^(\w+)\/(.+)/.exec(entity) ?? [];

@@ -9,6 +9,7 @@ import { Canvas } from "../maps/canvas";
 import { physicalScene } from "../maps/physical";
 import { MAX_UNFOLDED_NODES } from "../maps/scene";
 import { isEndpoint, nodeOf, site } from "../maps/site";
+import { withLabels } from "../objects/nodes";
 import { faults } from "../state/health";
 import { topologies } from "../state/inventory";
 import { revision, useQuery } from "../state/resource";
@@ -68,7 +69,7 @@ export function Path() {
       const { fault } = trace.back ?? trace.forth;
       return (
         <p class={`verdict ${trace.delivered ? "" : "bad"} ${fault ? "fault" : ""}`}>
-          {withoutFolders(trace.sentence)}
+          {withLabels(trace.topology, withoutFolders(trace.sentence))}
         </p>
       );
     }

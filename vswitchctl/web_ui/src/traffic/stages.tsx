@@ -16,6 +16,7 @@ import type { Schemas } from "../api/client";
 import { objectLinks, SourceLink } from "../components";
 import { count, formatCalls } from "../format";
 import { ChangeRuleButton } from "../forms";
+import { withLabels } from "../objects/nodes";
 import { interfaces } from "../state/inventory";
 
 const KINDS: Record<string, [string, typeof Send]> = {
@@ -97,7 +98,7 @@ export function Stages({
                 <ChangeRuleButton topology={topology} generation={generation} acl={acl} rule={stage.rule} />
               )}
             </div>
-            <p>{fault?.reason ?? stage.text.replace(` (${stage.source})`, "")}</p>
+            <p>{withLabels(topology, fault?.reason ?? stage.text.replace(` (${stage.source})`, ""))}</p>
             <Flows hops={hops} noun="flow" />
             {stage.kind === "source" && way.note && <p class="soft">{way.note}</p>}
             {stage === way.stages.at(-1) && <Flows hops={way.other_hops ?? []} noun="other matching flow" />}

@@ -127,13 +127,13 @@ export function FlowsView() {
   const rows = canHide && !showsAll ? page?.flows.filter((flow) => !onlyPassesOn(flow)) : page?.flows;
   const toolbar = page && (
     <>
+      <Pages page={page} />
       {canHide && (
         <label class="row soft">
           <input type="checkbox" checked={showsAll} onChange={() => setShowsAll(!showsAll)} />
           Show flows that only lead to the next table
         </label>
       )}
-      <Pages page={page} />
     </>
   );
   return (
