@@ -22,7 +22,7 @@ import os_ken
 from os_ken.base.app_manager import lookup_service_brick
 from os_ken.controller import ofp_event
 from os_ken.controller.controller import Datapath
-from os_ken.controller.handler import CONFIG_DISPATCHER, MAIN_DISPATCHER, set_ev_handler
+from os_ken.controller.handler import CONFIG_DISPATCHER, HANDSHAKE_DISPATCHER, MAIN_DISPATCHER, set_ev_handler
 from os_ken.lib import hub
 
 from vswitchctl.runtime.app_lines import TIMEOUT, describe_lines, socket_name
@@ -36,6 +36,7 @@ MAX_RECENT = 10_000
 MAX_FRAMES = 8
 MAX_LINES = 4
 
+_STATES = [HANDSHAKE_DISPATCHER, CONFIG_DISPATCHER, MAIN_DISPATCHER]
 _OS_KEN = Path(os_ken.__file__).parent
 _RUNNER = Path(__file__).parent
 _THREADS = (str(Path(gevent.__file__).parent), str(_RUNNER / "green"), threading.__file__)
@@ -62,7 +63,10 @@ class SentMessages:
             return is_queued
 
         Datapath.send_msg = send_msg
-        lookup_service_brick(ofp_event.NAME).register_handler(ofp_event.EventOFPErrorMsg, self._report)
+        service = lookup_service_brick(ofp_event.NAME)
+        # os-ken's own handler only writes a debug record, and in OpenFlow 1.0 fails and ends the connection.
+        service.unregister_handler(ofp_event.EventOFPErrorMsg, service.error_msg_handler)
+        service.register_handler(ofp_event.EventOFPErrorMsg, self._report)
         for address in addresses:
             hub.spawn(self._serve, address)
 
@@ -102,7 +106,7 @@ class SentMessages:
     def _shorten(self, file: Path) -> Path:
         return next((file.relative_to(one) for one in self._folders if file.is_relative_to(one)), file)
 
-    @set_ev_handler(ofp_event.EventOFPErrorMsg, [CONFIG_DISPATCHER, MAIN_DISPATCHER])  # type: ignore[untyped-decorator]
+    @set_ev_handler(ofp_event.EventOFPErrorMsg, _STATES)  # type: ignore[untyped-decorator]
     def _report(self, event: Any) -> None:
         error = event.msg
         bridge = error.datapath
