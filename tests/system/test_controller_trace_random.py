@@ -19,6 +19,7 @@ import yaml
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios import random_flows as made
 from tests.support.traffic import frames
+from tests.support.waiting import until
 
 TTL = 14
 EXPIRED = 100
@@ -46,6 +47,11 @@ class Network:
         (control,) = stack.rundir.glob("ovs-vswitchd*.ctl")
         self._control = cleanup.enter_context(socket.socket(socket.AF_UNIX))
         self._control.connect(str(control))
+        # A packet that hits the flow cache is counted late, so the cache stays empty.
+        stack.vsctl("set", "Open_vSwitch", ".", "other_config:flow-limit=0")
+        cleanup.callback(stack.vsctl, "remove", "Open_vSwitch", ".", "other_config", "flow-limit")
+        until(lambda: "(limit 0)" in self.appctl("upcall/show"), "the switch caches no flows")
+        self.appctl("revalidator/purge")
         self._hosts = [cleanup.enter_context(frames.packet_socket(f"h{n}", "eth0")) for n in range(made.SIZE)]
         self._servers = {}
         for number, port in product(range(made.SIZE), made.PORTS):
@@ -61,7 +67,6 @@ class Network:
         return json.loads(reply)["result"]
 
     def count(self) -> Counter[tuple[str, str, int, str]]:
-        self.appctl("revalidator/purge")
         counts = Counter[tuple[str, str, int, str]]()
         for bridge in (f"s{number}" for number in range(made.SIZE)):
             for table, packets, priority, rest in _COUNTED.findall(self.appctl("bridge/dump-flows", bridge)):
@@ -69,9 +74,9 @@ class Network:
         return counts
 
     def _settle(self) -> None:
-        """Wait until no copy is under way. The switch reads its ports between any two commands."""
+        """Wait until no copy is under way. The switch reads its ports after ten commands (lib/unixctl.c)."""
         seen: list[str] = []
-        while len(seen) < 4 or seen[-1] != seen[-4]:
+        while len(seen) < 32 or seen[-1] != seen[-32]:
             seen.append(self.appctl("dpif/show"))
 
     def send(self, source: int, to: int, port: int) -> Real:
@@ -128,6 +133,7 @@ def test_a_trace_names_the_receivers_and_the_flows_of_a_real_packet(
     graph = made.random_graph(random)
     (tmp_path / "sdn.yaml").write_text(yaml.safe_dump(made.topology(graph, f"unix:{tmp_path}/none.sock")))
     stack.apply(tmp_path / "sdn.yaml")
+    wrong = []
     tally = Counter[str]()
     with ExitStack() as cleanup, stack.http() as http:
         network = Network(stack, cleanup)
@@ -147,7 +153,9 @@ def test_a_trace_names_the_receivers_and_the_flows_of_a_real_packet(
                     assert real.is_delivered in outcomes or way["untraced_paths"], (request, way)
                     tally["select"] += 1
                 else:
-                    assert predicted(way) == real, (request, way)
+                    if predicted(way) != real:
+                        wrong.append(f"round {number}, {request}: {predicted(way)}, but {real}")
                     tally["loop" if way["loop"] else way["verdict"]] += 1
-    print(tally)
+    print(tally, *wrong, sep="\n")
+    assert not wrong
     assert tally.keys() == {"delivered", "dropped", "elsewhere", "unknown", "loop", "select"}
