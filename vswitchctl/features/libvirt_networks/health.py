@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
-from vswitchctl.features.libvirt_networks.health_overlaps import judge_overlaps
+from vswitchctl.features.libvirt_networks.health_overlaps import check_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
 from vswitchctl.model.derived import ALL_SECTIONS, derived
@@ -151,11 +151,6 @@ def observe_stranded_vms(sources: HealthSources, snapshot: HealthSnapshot) -> It
     except Unreachable:  # The snapshot then has no topologies, so every network would seem obsolete.
         return
     yield from judge_stranded_vms(snapshot.host, snapshot.intent, sources.loop.domains.read())
-
-
-def check_overlaps(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
-    if loop.domains is not None:
-        yield from judge_overlaps(snapshot.host, snapshot.intent, loop.domains.read().networks)
 
 
 def _create(sources: HealthSources) -> FeatureHealth:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 from itertools import product
 
+from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.faults import Fault
@@ -17,8 +18,14 @@ from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.model.views.health import Health
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 from vswitchctl.topology.queries.routing import uplinks_of
+
+
+def check_overlaps(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
+    if loop.domains is not None:
+        yield from judge_overlaps(snapshot.host, snapshot.intent, loop.domains.read().networks)
 
 
 def judge_overlaps(host: str, intent: Intent, networks: Iterable[LibvirtNetwork]) -> Iterator[Fault]:
