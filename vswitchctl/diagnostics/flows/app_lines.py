@@ -22,6 +22,7 @@ from vswitchctl.model.document.controllers import UNIX
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline.field_catalog import ALL_BY_HEADER
 from vswitchctl.runtime.app_lines import TIMEOUT, socket_name
+from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
@@ -85,7 +86,8 @@ class AppLines:
         return flow
 
     def _read(self, bridge: str) -> Noted:
-        topology = self._names.topology(self._names.bridge(bridge).owner.topology).topology
+        owner = self._names.bridge(bridge).owner
+        topology = self._names.topology(owner.topology).topology
         controller = controlled_bridges(topology)[bridge].controller or ""
         if controller not in self._silent:
             try:
@@ -93,7 +95,12 @@ class AppLines:
             except ConnectionRefusedError:  # The controller is not `app run`, or has ended.
                 pass
             except (OSError, ValueError) as error:
-                LOG.warning("cannot ask the apps at %s for the lines of their flows: %s", controller, error)
+                LOG.warning(
+                    "cannot ask the apps at %s for the lines of their flows: %s",
+                    controller,
+                    error,
+                    extra=about(owner),
+                )
         self._silent.add(controller)
         return []
 
