@@ -44,9 +44,7 @@ class Network:
     """Sends a packet, and finds out what has happened to it without asking the daemon."""
 
     def __init__(self, stack: Stack, cleanup: ExitStack) -> None:
-        (control,) = stack.rundir.glob("ovs-vswitchd*.ctl")
-        self._control = cleanup.enter_context(socket.socket(socket.AF_UNIX))
-        self._control.connect(str(control))
+        (self._control,) = stack.rundir.glob("ovs-vswitchd*.ctl")
         # A packet that hits the flow cache is counted late, so the cache stays empty.
         stack.vsctl("set", "Open_vSwitch", ".", "other_config:flow-limit=0")
         cleanup.callback(stack.vsctl, "remove", "Open_vSwitch", ".", "other_config", "flow-limit")
@@ -60,10 +58,15 @@ class Network:
             self._servers[number, port] = server
 
     def appctl(self, command: str, *arguments: str) -> str:
-        self._control.sendall(json.dumps({"id": 0, "method": command, "params": arguments}).encode())
-        reply = b""
-        while not reply.endswith(b"}"):
-            reply += self._control.recv(1 << 16)
+        """Use a new connection, because the switch reads its ports before it accepts one."""
+        with socket.socket(socket.AF_UNIX) as control:
+            control.connect(str(self._control))
+            control.sendall(json.dumps({"id": 0, "method": command, "params": arguments}).encode())
+            reply = b""
+            while not reply.endswith(b"}"):
+                data = control.recv(1 << 16)
+                assert data, "the switch has ended"
+                reply += data
         return json.loads(reply)["result"]
 
     def count(self) -> Counter[tuple[str, str, int, str]]:
@@ -74,10 +77,11 @@ class Network:
         return counts
 
     def _settle(self) -> None:
-        """Wait until no copy is under way. The switch reads its ports after ten commands (lib/unixctl.c)."""
+        """Wait until the switch receives no further copy."""
         seen: list[str] = []
-        while len(seen) < 32 or seen[-1] != seen[-32]:
-            seen.append(self.appctl("dpif/show"))
+        while len(seen) < 4 or seen[-1] != seen[-4]:
+            (received,) = re.findall(r"packets received: (\d+)", self.appctl("dpif-netdev/pmd-stats-show"))
+            seen.append(received)
 
     def send(self, source: int, to: int, port: int) -> Real:
         before = self.count()

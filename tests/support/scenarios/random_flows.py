@@ -102,7 +102,7 @@ def _flow(random: Random, ports: int, table: int, is_default: bool) -> tuple[str
     actions = [first, f"{first},{second}", f"clone({first}),{second}", "FLOOD", "ALL", "CONTROLLER", ""]
     # Open vSwitch 3.1 aborts in recirc_alloc_id__ if a real packet meets a select group with an action set.
     last_group = 3 if table else SELECT_GROUP
-    actions += [f"group:{random.randint(1, 3)}", f"group:{random.randint(1, last_group)}"]
+    actions += [f"group:{random.randint(1, 3)}", f"group:{last_group}"]
     if later := [other for other in TABLES if other > table]:
         target = random.choice(later)
         actions += [
