@@ -78,6 +78,9 @@ class Site:
         ]
         self.run("sh", "-ec", "\n".join(commands))
 
+    def set_vlan(self, machine: str, vlan: int) -> None:
+        self.run("ovs-vsctl", f"--db=unix:{_RUN}/db.sock", "set", "port", machine, f"tag={vlan}")
+
     def namespace(self, machine: str) -> Path:
         """Return the file of a machine's network namespace."""
         return Machine(Path(self._directory)).path(f"/run/netns/{machine}")

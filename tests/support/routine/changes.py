@@ -35,11 +35,15 @@ def _put(site: Site, document: dict, query: str) -> int:
     return reply.body["generation"]
 
 
+def apply(site: Site, after: Layout) -> None:
+    site.generations[_put(site, after.document(), f"wait={WAIT_SECONDS}")] = after
+
+
 def change(site: Site, after: Layout) -> Announcement:
     """Plan a layout, and then apply it."""
     evacuate_for(site, after)
     interruptions = plan(site, after)
-    site.generations[_put(site, after.document(), f"wait={WAIT_SECONDS}")] = after
+    apply(site, after)
     return adopt(site, after, interruptions)
 
 
@@ -54,15 +58,16 @@ def try_and_let_expire(site: Site, trial: Layout) -> Announcement:
     if not announcement.is_vlan_missing:
         site.open_streams()
     interruptions = plan(site, before)
+    site.true_warnings.append("was not confirmed in time")
     # A further change brings the deadline forward, so that a slow machine cannot miss it.
     rollback = _put(site, trial.document() | {"description": "expires"}, "confirm=1") + 1
-    until(lambda: _is_in_sync(site, before, rollback), "the change is rolled back", WAIT_SECONDS)
+    until(lambda: is_in_sync(site, before, rollback), "the change is rolled back", WAIT_SECONDS)
     site.journal.note("  the confirmation has expired")
     site.generations[rollback] = before
     return adopt(site, before, interruptions)
 
 
-def _is_in_sync(site: Site, expected: Layout, generation: int) -> bool:
+def is_in_sync(site: Site, expected: Layout, generation: int) -> bool:
     for host in expected.hosts:
         views = site.hosts[host].get("/topologies?host=.") or ()
         if [(view["generation"], view["status"]) for view in views] != [(generation, "in-sync")]:
@@ -70,10 +75,14 @@ def _is_in_sync(site: Site, expected: Layout, generation: int) -> bool:
     return True
 
 
-def migrate_guest(site: Site, hosts: Iterable[str]) -> None:
-    """Move the VM to another host. `migrate` refuses a host that lacks a VLAN of the VM's router."""
+def list_targets(site: Site, hosts: Iterable[str]) -> list[str]:
+    """Return the hosts to which the VM can move. `migrate` refuses one that lacks a VLAN of its router."""
     unfit = site.guest.host, site.in_maintenance, layout.HOST_WITHOUT_STAGE
-    targets = [host for host in hosts if host not in unfit]
+    return [host for host in hosts if host not in unfit]
+
+
+def migrate_guest(site: Site, hosts: Iterable[str]) -> None:
+    targets = list_targets(site, hosts)
     if targets:
         site.migrate_guest(site.rng.choice(targets))
 
@@ -83,7 +92,7 @@ def evacuate_for(site: Site, after: Layout) -> None:
     if site.guest.host in after.hosts:
         return
     unplugged = [entry["endpoints"] for entry in plan(site, after) if entry["kind"] == "unplugged"]
-    assert [after.end(GUEST)] in unplugged, "the plan does not unplug the VM of a removed host"
+    assert [site.end(GUEST, after)] in unplugged, "the plan does not unplug the VM of a removed host"
     migrate_guest(site, after.hosts)
 
 
@@ -98,7 +107,7 @@ def adopt(site: Site, after: Layout, interruptions: list[dict]) -> Announcement:
         depends_on_switch=after.vlans != site.layout.vlans,
         is_vlan_missing=layout.MISTYPED_VLAN in after.vlans.values(),
     )
-    site.layout = after
+    site.follow(after)
     return announcement
 
 
@@ -111,6 +120,8 @@ def _concerned_paths(site: Site, after: Layout) -> frozenset[Path]:
         is_renamed = any(before.name(own) != after.name(own) for own in names)
         if is_renamed or before.vlans[place.network] != after.vlans[place.network]:
             roles.add(role)
+    if before.has_swapped_addresses != after.has_swapped_addresses:
+        roles.add(GUEST)
     concerned = {path for path in before.paths() if roles.intersection((path.client, path.server))}
     concerned.update(set(before.paths()).difference(after.paths()))
     if before.name("edge") != after.name("edge"):

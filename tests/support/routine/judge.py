@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-from tests.support.routine.layout import Layout, Path
+from tests.support.routine.layout import Path
 from tests.support.routine.streams import Sockets, Stream
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
@@ -59,9 +59,8 @@ def _sockets(listed: dict) -> Sockets:
     return listed["protocol"], frozenset(addresses)
 
 
-def judge(path: Path, stream: Stream, announcement: Announcement, before: Layout, ended_at: float) -> Fate:
-    """Fail unless the stream has had its announced fate."""
-    ends = {before.end(role) for role in (path.client, path.server)}
+def judge(path: Path, stream: Stream, announcement: Announcement, ends: set[str], ended_at: float) -> Fate:
+    """Fail unless the stream has had its announced fate. `ends` names its two interfaces."""
     if announcement.is_vlan_missing and path.is_tracked:
         ends = set()  # The line about untracked connections does not cover this one.
     tcp_kinds = announcement.kinds(ends, stream.connection.sockets)

@@ -11,8 +11,14 @@ SPARE_HOST = "hv4"
 """This host comes and goes. It has no endpoints of its own, but the VM can run on it."""
 
 GUEST = "guest"
-GUEST_MAC = "52:54:00:aa:00:01"
+TWIN = "twin"
+"""This second VM stays on its host, and swaps addresses with the first."""
+
+VMS = GUEST, TWIN
 ECHO_PORT = 7
+HTTP_PORT = 80
+CLOSED_GROUP = "closed"
+"""This port group denies HTTP."""
 
 OUTSIDE = "router"
 """This machine is the next hop on the physical LAN, and has the address `INTERNET` too."""
@@ -51,6 +57,8 @@ PLACES = {
     "roamer": Place("hv2", "stage", "10.3.0.12"),
     "visitor": Place("hv3", "web", "10.1.0.13"),
     GUEST: Place(SPARE_HOST, "pool", "10.4.0.100"),
+    TWIN: Place("hv1", "pool", "10.4.0.101"),
+    "mate": Place("hv2", "pool", "10.4.0.12"),
 }
 
 
@@ -90,7 +98,6 @@ BYSTANDERS = (
     Path("store", OUTSIDE, INTERNET, 5004),
     Path(OUTSIDE, "shop", FLOATING_ADDRESS, 5005),
     Path(OUTSIDE, "store", NAT_ADDRESS, 5006),
-    Path("front", GUEST, PLACES[GUEST].address, ECHO_PORT),
     Path(OUTSIDE, GUEST, GUEST_FLOATING_ADDRESS, ECHO_PORT),
 )
 TO_THE_ANCHOR = Path("roamer", "anchor", "10.3.0.11", 6000)
@@ -117,12 +124,14 @@ class Layout:
     has_visitor_floating_ip: bool = False
     has_rule: bool = True
     has_forward: bool = True
+    has_swapped_addresses: bool = False
 
     def name(self, role: str) -> str:
         return self.renamed.get(role, role)
 
-    def end(self, role: str) -> str:
-        return f"{GUEST}:{GUEST_MAC}" if role == GUEST else f"{self.name(role)}:eth0"
+    def address(self, vm: str) -> str:
+        other = TWIN if vm == GUEST else GUEST
+        return PLACES[other if self.has_swapped_addresses else vm].address
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -130,7 +139,7 @@ class Layout:
 
     def paths(self) -> list[Path]:
         """Return the paths that must carry traffic."""
-        paths = [*BYSTANDERS, TO_THE_ANCHOR]
+        paths = [*BYSTANDERS, TO_THE_ANCHOR, Path("front", GUEST, self.address(GUEST), ECHO_PORT)]
         if self.has_visitor:
             paths += FROM_THE_VISITOR, TO_THE_VISITOR
         if self.has_rule:
@@ -140,13 +149,15 @@ class Layout:
         return paths
 
     def document(self) -> dict:
+        allow = {"direction": "in", "action": "allow"}
+        deny_http = {"direction": "in", "action": "deny", "protocol": "tcp", "ports": HTTP_PORT}
         return {
             "name": TOPOLOGY,
             "hosts": list(self.hosts),
             "networks": self._networks(),
             "routers": {self.name("edge"): self._router()},
             "nodes": self._nodes(),
-            "acls": {self.name("guard"): self.rules(), "open": [{"direction": "in", "action": "allow"}]},
+            "acls": {self.name("guard"): self.rules(), "open": [allow], "no-http": [deny_http, allow]},
         }
 
     def _networks(self) -> dict:
@@ -156,9 +167,11 @@ class Layout:
             prefixes[name] = f"10.{vlan}.0"
         for name, prefix in prefixes.items():
             networks[name] = {"subnets": f"{prefix}.0/24", "gateway": f"{prefix}.1"}
-        _, pool, address = PLACES[GUEST]
-        networks[pool].update(
-            libvirt=True, range=f"{address}-{address}", portgroups={"default": {"acls": "open"}}
+        networks["pool"].update(
+            libvirt=True,
+            range="10.4.0.100-10.4.0.109",
+            addresses={vm: self.address(vm) for vm in VMS},
+            portgroups={"default": {"acls": "open"}, CLOSED_GROUP: {"acls": "no-http"}},
         )
         return networks
 
@@ -189,7 +202,7 @@ class Layout:
         for host in self.hosts:
             nodes[self.name(f"br-{host}")] = {"kind": "bridge", "host": host}
         for role, place in PLACES.items():
-            if role == GUEST or (role == "visitor" and not self.has_visitor):
+            if role in VMS or (role == "visitor" and not self.has_visitor):
                 continue
             interface = {"network": self.name(place.network), "ip": f"{place.address}/24"}
             if role == "store":

@@ -6,21 +6,26 @@ import json
 import string
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from tests.support.routine import layout
 from tests.support.routine.changes import (
     WAIT_SECONDS,
     adopt,
+    apply,
     body_of,
     change,
     evacuate_for,
+    is_in_sync,
+    list_targets,
     migrate_guest,
     plan,
     try_and_let_expire,
 )
 from tests.support.routine.judge import Announcement
-from tests.support.routine.layout import HOSTS, OUTSIDE, TOPOLOGY, Layout
+from tests.support.routine.layout import CLOSED_GROUP, HOSTS, OUTSIDE, SPARE_HOST, TOPOLOGY, Layout
+from tests.support.routine.neighbours import check_reached, connects
 from tests.support.routine.site import Site
 from tests.support.routine.streams import new_connections
 from tests.support.soak.steps import Kind, registering
@@ -28,12 +33,22 @@ from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
 
 IDLE_SECONDS = scaled(2.0)
+MIGRATION_SECONDS = scaled(1.0)
 
 OPERATIONS: list[Kind] = []
 
 
 def operation(copies: int = 1) -> Callable:
     return registering(OPERATIONS, copies)
+
+
+def perform(site: Site, function: Callable[[Site], Announcement]) -> None:
+    """Run an operation, and check the traffic afterwards."""
+    before = site.layout
+    announcement = function(site)
+    site.judge_streams(announcement, before)
+    site.check_neighbours()
+    site.open_streams()
 
 
 def _new_name(site: Site) -> str:
@@ -113,7 +128,8 @@ def try_missing_vlan(site):
 
 @operation()
 def let_confirmation_expire(site):
-    key = site.rng.choice(("has_spare_host", "has_visitor", "has_rule", "has_forward"))
+    keys = "has_spare_host", "has_visitor", "has_rule", "has_forward", "has_swapped_addresses"
+    key = site.rng.choice(keys)
     return try_and_let_expire(site, _toggled(site, key))
 
 
@@ -166,10 +182,92 @@ def roll_back(site):
     return adopt(site, after, done.get("interruptions", []))
 
 
-@operation(2)
+@operation()
 def migrate_vm(site):
     migrate_guest(site, site.layout.hosts)
     return Announcement()
+
+
+@operation()
+def swap_addresses(site):
+    return _toggle(site, "has_swapped_addresses")
+
+
+@operation()
+def create_vm_again(site):
+    with site.stopped_guest() as guest:
+        guest.delete()
+        guest.host = site.rng.choice([guest.host, *list_targets(site, site.layout.hosts)])
+        site.journal.note(f"  the new VM has {guest.mac} on {guest.host}")
+    return Announcement()
+
+
+def _change_port_group(site: Site) -> Announcement:
+    with site.stopped_guest() as guest:
+        guest.port_group = "default" if guest.port_group == CLOSED_GROUP else CLOSED_GROUP
+        site.journal.note(f"  the VM is now in the port group {guest.port_group}")
+    client = site.namespace("front")
+    check_reached(guest, client)
+    if guest.port_group == CLOSED_GROUP:
+        assert not connects(client, guest.address, layout.HTTP_PORT), "the VM lacks the ACL of its port group"
+    return Announcement()
+
+
+def _change_vm(site: Site) -> Announcement:
+    return site.rng.choice((swap_addresses, create_vm_again, _change_port_group))(site)
+
+
+@operation()
+def change_vm_after_migration(site):
+    migrate_guest(site, site.layout.hosts)
+    return _change_vm(site)
+
+
+@operation()
+def swap_addresses_during_migration(site):
+    targets = list_targets(site, site.layout.hosts)
+    if not targets:
+        return swap_addresses(site)
+    after = _toggled(site, "has_swapped_addresses")
+    interruptions = plan(site, after)
+    with ThreadPoolExecutor() as pool:
+        migration = pool.submit(site.guest.migrate, site.rng.choice(targets))
+        until(lambda: migration.done() or _has_open_migration(site), "the migration begins")
+        time.sleep(site.rng.uniform(0, MIGRATION_SECONDS))
+        apply(site, after)
+    migration.result()
+    site.journal.count("migrations", "of the VM")
+    return adopt(site, after, interruptions)
+
+
+def _has_open_migration(site: Site) -> bool:
+    return any(record["outcome"] != "finished" for record in site.lab.api("hv1", "/migrations"))
+
+
+@operation()
+def change_vm_after_maintenance(site):
+    """Evacuate the spare host, which alone has no namespaces, and change the VM while that host is off."""
+    if site.in_maintenance:
+        perform(site, begin_or_end_maintenance)
+    perform(site, _prepare_spare_host)
+    migrate_guest(site, [SPARE_HOST])
+    migrate_guest(site, HOSTS)
+    command = "vswitchctl", "cluster", "maintenance", SPARE_HOST
+    assert "is safe to switch off" in site.lab.run(site.any_host().name, *command)
+    site.in_maintenance = SPARE_HOST
+    site.lab.ok("fail", "shutdown", SPARE_HOST)
+    site.journal.note(f"  {SPARE_HOST} is off")
+    perform(site, _change_vm)
+    site.lab.ok("heal", SPARE_HOST)
+    until(lambda: is_in_sync(site, site.layout, max(site.generations)), f"{SPARE_HOST} is back")
+    return begin_or_end_maintenance(site)
+
+
+def _prepare_spare_host(site: Site) -> Announcement:
+    """Add the host, and remove the networks whose gateways it could not hand over for lack of a VLAN."""
+    networks = site.layout.spare_networks
+    working = {vlan: name for vlan, name in networks.items() if vlan not in layout.MISSING_VLANS}
+    return change(site, replace(site.layout, has_spare_host=True, spare_networks=working))
 
 
 @operation(2)

@@ -17,13 +17,15 @@ from tests.support.lab.labs import Lab
 from tests.support.routine import layout
 from tests.support.routine.guest import Guest
 from tests.support.routine.judge import LONGEST_GAP, RECOVERY_SECONDS, Announcement, judge
-from tests.support.routine.layout import GUEST, HOSTS, OUTSIDE, PLACES, TOPOLOGY, Layout, Path
+from tests.support.routine.layout import GUEST, HOSTS, OUTSIDE, PLACES, TOPOLOGY, VMS, Layout, Path
+from tests.support.routine.neighbours import check_reached, keep_arp_entries
 from tests.support.routine.streams import Stream, open_stream, open_stream_to_guest
 from tests.support.soak.hosts import Host
 from tests.support.soak.journal import Journal
 from tests.support.waiting import until
 
-ARP_TIMEOUT_MS = 4 * 3600 * 1000
+DESK = "desk"
+"""This machine is in the network of the VMs, on the physical LAN."""
 
 
 class Site:
@@ -33,7 +35,10 @@ class Site:
         self.rng = Random(journal.seed)
         self.hosts = {name: Host(lab, name) for name in Layout().hosts}
         self.layout = Layout()
-        self.guest = Guest(lab)
+        self.vms = {name: Guest(lab, name) for name in VMS}
+        self.guest = self.vms[GUEST]
+        self.true_warnings: list[str] = []
+        """The patterns of the warnings for which the present operation gives a cause."""
         self.generations = {1: self.layout}
         self.in_maintenance = ""
         self.roamer_host = PLACES["roamer"].host
@@ -42,31 +47,62 @@ class Site:
 
     def start(self) -> None:
         """Set up the physical switch and the router behind it, and start the traffic."""
+        for vm in self.vms.values():
+            vm.start()
         self._switch.start()
         self._switch.machine(OUTSIDE, layout.VLANS["wan"], f"{layout.NEXT_HOP}/24", f"{layout.INTERNET}/32")
-        timeout = f"net.ipv4.neigh.eth0.base_reachable_time_ms={ARP_TIMEOUT_MS}"
-        self._switch.run("ip", "netns", "exec", OUTSIDE, "sysctl", "-qw", timeout)
+        self._switch.machine(DESK, layout.VLANS["pool"], "10.4.0.9/24")
         self._remove_vlans()
-        self.guest.boot()
+        for vm in self.vms.values():
+            vm.wait_for_boot()
         self.open_streams()
 
     def close(self) -> None:
         while self.streams:
             self.streams.popitem()[1].close()
-        self.guest.stop()
+        for vm in self.vms.values():
+            vm.stop()
 
     def any_host(self) -> Host:
         return self.hosts[self.rng.choice(HOSTS)]
 
     def host_of(self, role: str) -> str:
-        if role == GUEST:
-            return self.guest.host
+        if role in VMS:
+            return self.vms[role].host
         return self.roamer_host if role == "roamer" else PLACES[role].host
 
+    def end(self, role: str, version: Layout) -> str:
+        return f"{role}:{self.vms[role].mac}" if role in VMS else f"{version.name(role)}:eth0"
+
     def namespace(self, role: str) -> File:
-        if role == OUTSIDE:
-            return self._switch.namespace(OUTSIDE)
+        if role in (OUTSIDE, DESK):
+            return self._switch.namespace(role)
         return self.hosts[self.host_of(role)].namespace(self.layout.name(role))
+
+    def follow(self, after: Layout) -> None:
+        """Configure the VMs and the physical switch for a layout that has been applied."""
+        if after.vlans["pool"] != self.layout.vlans["pool"]:
+            self._switch.set_vlan(DESK, after.vlans["pool"])
+        for name, vm in self.vms.items():
+            vm.use_address(after.address(name))
+        self.layout = after
+
+    def check_neighbours(self) -> None:
+        for namespace in map(self.namespace, (DESK, "mate")):
+            keep_arp_entries(namespace)  # A renamed bridge gives its namespaces new devices.
+            for vm in self.vms.values():
+                check_reached(vm, namespace)
+
+    @contextmanager
+    def stopped_guest(self) -> Iterator[Guest]:
+        """Stop the VM, and boot it after the block. Its streams end with it."""
+        for path in [path for path in self.streams if path.server == GUEST]:
+            self.streams.pop(path).close()
+        self.true_warnings.append(rf"\(vm-interface, down\): .*VM {GUEST} .* is still booting")
+        self.guest.stop()
+        yield self.guest
+        self.guest.start()
+        self.guest.wait_for_boot()
 
     def migrate_guest(self, target: str) -> None:
         """Migrate the VM, and judge its streams before the announcement of a change can excuse a loss."""
@@ -100,8 +136,10 @@ class Site:
             )
 
     def _open_stream(self, path: Path) -> Stream:
+        keep_arp_entries(self.namespace(path.client))
         if path.server == GUEST:
-            return open_stream_to_guest(path, self.namespace(path.client))
+            return open_stream_to_guest(path, self.namespace(path.client), self.guest.address)
+        keep_arp_entries(self.namespace(path.server))
         return open_stream(path, self.namespace(path.client), self.namespace(path.server))
 
     def judge_streams(self, announcement: Announcement, before: Layout) -> None:
@@ -109,10 +147,10 @@ class Site:
         ended_at = time.monotonic()
         self._count_closed_connections(announcement)
         with ThreadPoolExecutor(len(self.streams)) as pool:
-            verdicts = {
-                path: pool.submit(judge, path, stream, announcement, before, ended_at)
-                for path, stream in self.streams.items()
-            }
+            verdicts = {}
+            for path, stream in self.streams.items():
+                ends = {self.end(role, before) for role in (path.client, path.server)}
+                verdicts[path] = pool.submit(judge, path, stream, announcement, ends, ended_at)
         for path, verdict in verdicts.items():
             fate, doubts = verdict.result()
             for is_cut in doubts:

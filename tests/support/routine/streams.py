@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from itertools import count, cycle
 from pathlib import Path as File
 
-from tests.support.routine.layout import GUEST, PLACES, Path
+from tests.support.routine.layout import Path
 from tests.support.soak.sockets import (
     echo_replies,
     icmp_socket,
@@ -161,8 +161,8 @@ def open_stream(path: Path, client_namespace: File, server_namespace: File) -> S
     return Stream(connection, Datagrams(path, client_namespace, server_namespace, own_address))
 
 
-def open_stream_to_guest(path: Path, client_namespace: File) -> Stream:
-    connection = EchoConnection(client_namespace, (path.address, path.port), PLACES[GUEST].address)
+def open_stream_to_guest(path: Path, client_namespace: File, own_address: str) -> Stream:
+    connection = EchoConnection(client_namespace, (path.address, path.port), own_address)
     return Stream(connection, Pings(client_namespace, path.address))
 
 

@@ -71,6 +71,10 @@ class Selection:
     scenarios: Sequence[Kind]
 
 
+def matching(kinds: Sequence[Kind], patterns: Sequence[str]) -> list[Kind]:
+    return [kind for kind in kinds if any(fnmatch(kind.name, pattern) for pattern in patterns)]
+
+
 def select(only: Sequence[str], without: Sequence[str]) -> Selection:
     """Select kinds by patterns.
 
@@ -81,9 +85,6 @@ def select(only: Sequence[str], without: Sequence[str]) -> Selection:
     for pattern in (*only, *without):
         if not any(fnmatch(name, pattern) for name in names):
             raise ValueError(f"no kind of step matches '{pattern}'. Choose from: {', '.join(names)}")
-
-    def matching(kinds, patterns):
-        return [kind for kind in kinds if any(fnmatch(kind.name, pattern) for pattern in patterns)]
 
     def chosen(kinds):
         return [kind for kind in matching(kinds, only) or kinds if not matching([kind], without)]
