@@ -114,14 +114,7 @@ def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: St
 def test_the_mininet_commands_of_the_readme_are_steps_of_a_tutorial() -> None:
     steps = [line.text for line in documents.commands("docs/tutorials/from-mininet.md")]
     commands = "".join(documents.section("Bring your Mininet lab and your Ryu app")).splitlines()
-    assert len(commands) == 4
+    assert len(commands) == 5
     assert set(commands) <= set(steps)
-
-
-def test_the_migration_of_the_readme_is_a_step_of_a_tutorial() -> None:
-    """tests/vm/test_tutorials.py runs that step."""
-    tutorial = "docs/tutorials/three-hosts.md"
-    (command,) = documents.section("Migrate a VM")
-    assert f"on hv1 {command.strip()}" in [line.text for line in documents.commands(tutorial)]
-    shown = documents.blocks("text", "README.md")[-1]
-    assert shown.text in [block.text for block in documents.blocks("text", tutorial)]
+    shown = documents.blocks("text", "README.md")[1].text.splitlines()
+    assert set(shown) <= set((ROOT / "docs/tutorials/from-mininet.md").read_text().splitlines())
