@@ -162,7 +162,7 @@ def test_the_layers_of_the_design_are_those_that_are_enforced() -> None:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     (layers,) = [one["layers"] for one in contracts if one.get("containers") == ["vswitchctl"]]
     rows = [
-        line.text.split(" | ") for line in prose("docs/design/architecture.md") if line.text.count("|") == 4
+        line.text.split(" | ") for line in prose("docs/design/architecture.md") if line.text.count("|") == 3
     ]
     shown = [name for row in rows[2:] for name in re.findall(r"`(\w+)`", row[1])]
     assert shown == [name.strip() for layer in layers for name in layer.split("|")]
