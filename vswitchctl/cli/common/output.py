@@ -231,15 +231,21 @@ def print_views(columns: Sequence[str], rows: Iterable[Sequence[Cell]], views: S
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[Cell]]) -> None:
     """Print a table that fits the terminal. Long cells are wrapped and never truncated."""
-    from rich.segment import Segments
     from rich.text import Text
+
+    header = [Text(display_line(column), style="bold") for column in columns]
+    print_rows([header, *rows])
+
+
+def print_rows(rows: Sequence[Sequence[Cell]]) -> None:
+    """Print a table that has no header."""
+    from rich.segment import Segments
 
     from vswitchctl.cli.common.table_layout import lay_out
 
     terminal = console()
-    header = [Text(display_line(column), style="bold") for column in columns]
     with terminal.capture() as capture:
-        terminal.print(Segments(lay_out(terminal, [header, *rows])), crop=False)
+        terminal.print(Segments(lay_out(terminal, rows)), crop=False)
     # The padding of the last column is unwanted in piped or copied text.
     sys.stdout.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())
     sys.stdout.flush()

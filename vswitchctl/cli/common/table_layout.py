@@ -22,7 +22,7 @@ GAP: Final = 2
 def lay_out(console: Console, rows: Sequence[Sequence[Cell]]) -> Iterator[Segment]:
     """Yield the lines of a table. The widest columns shrink until it fits the console."""
     table = [list(map(_escaped_lines, row)) for row in rows]
-    widths = [0] * max(map(len, table))
+    widths = [0] * max(map(len, table), default=0)
     for row in table:
         for column, lines in enumerate(row):
             for line in lines:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from vswitchctl.cli.common.output import console, print_table, print_text, status_text
+from vswitchctl.cli.common.output import console, print_rows, print_table, print_text, status_text
 from vswitchctl.cli.show.cells import cell
 
 if TYPE_CHECKING:
@@ -83,13 +83,14 @@ def _print_status_reasons(views: Sequence[Any]) -> None:
             if getattr(part, "status", None) and part.reason:
                 label = getattr(part, "entity", None) or part.name
                 labels_by_reason.setdefault((part.status, part.reason), []).append(label)
-    terminal = console()
+    rows = []
     for (status, reason), labels in labels_by_reason.items():
         is_summarized = len(labels) > MAX_NAMED
         named = labels[:1] if is_summarized else labels
         verb = f" and {len(labels) - 1} more are " if is_summarized else " is "
         for label in named:
-            terminal.print(Text.assemble((label, "bold"), verb, status_text(status), f": {reason}"))
+            rows.append([Text.assemble((label, "bold"), verb, status_text(status), f": {reason}")])
+    print_rows(rows)
 
 
 def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
