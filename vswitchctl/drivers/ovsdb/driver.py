@@ -345,7 +345,7 @@ class OvsdbDriver:
         """Write the changes in one transaction, and return the pair (failures, error).
 
         `failures` lists the changes that could not be made. `error` is set if the database rejected the
-        entire transaction. `removals` includes those of later transactions, so that no port of libvirt
+        entire transaction. `removals` also covers later transactions, so that no port of libvirt
         returns to a bridge that is about to be deleted.
         """
         index = IndexRowsCommand(self._api, self._snapshot_for_writing, [*changes, *removals])

@@ -18,7 +18,7 @@ SLEEPS_OF_BRIDGE: Final = 2
 
 
 def divide_removals(changes: Sequence[Change], observed: ObservedOvs) -> list[list[Change]]:
-    """Return the changes in batches. They stay together if any is no removal, or if nothing remains."""
+    """Return the changes in batches, if all of them are removals and some port or bridge remains."""
     if len(changes) >= len(observed.names) or any(change.action is not Action.REMOVE for change in changes):
         return [list(changes)]
     batches: list[list[Change]] = [[]]
