@@ -54,7 +54,11 @@ NAMESPACE_EVENTS = EVENTS | rtnl.RTMGRP_TC
 
 def _open_socket(groups: int, protocol: int) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER)
+    except PermissionError:  # It needs CAP_NET_ADMIN (socket(7)), whereas a lookup works with any buffer.
+        if groups:
+            raise
     sock.bind((0, groups))
     return sock
 
