@@ -78,6 +78,15 @@ SHARED: dict[str, Any] = {
     },
     "expect": {"reachable": [["red1:eth0", "blue1:eth0"]]},
 }
+VMS = {
+    f"{tenant}3": {
+        "kind": "vm",
+        "tenant": tenant,
+        "domain": f"{tenant}-vm3",
+        "interfaces": {mac: {"network": f"{tenant}-lan"}},
+    }
+    for tenant, mac in (("red", "52:54:00:00:09:01"), ("blue", "52:54:00:00:09:02"))
+}
 OTHER: dict[str, Any] = {
     "name": "blue-only",
     "tenants": {"blue": {}},
@@ -99,9 +108,9 @@ def traced(*entities: str, **changed: Any) -> TraceView:
     return TraceView(source="red1:eth0", to="red2:eth0", sentence="delivered", delivered=True, forth=forth)
 
 
-def fill(service: MemoryService) -> None:
+def fill(service: MemoryService, shared: dict[str, Any] = SHARED) -> None:
     """Put the host's state into a service."""
-    for body in (SHARED, OTHER):
+    for body in (shared, OTHER):
         service.apply(
             DocumentRequest(TopologyDocument(topology=Topology.model_validate(body)), is_checked=False)
         )

@@ -18,7 +18,7 @@ from fastapi import FastAPI
 from tests.support.api.roles import TABLE, A, Ask, O, V
 from tests.support.api.served_api import new_app
 from tests.support.api.served_tls import ServedTls, served_tls
-from tests.support.api.shared_host import fill
+from tests.support.api.shared_host import SHARED, VMS, fill
 from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.middleware.access_control import calls_of
 from vswitchctl.http_server.limits import ApiLimits
@@ -42,7 +42,7 @@ class Callers:
 @pytest.fixture(scope="module")
 def callers() -> Iterator[Callers]:
     with served_tls(ApiLimits(burst=10_000)) as api:
-        fill(api.service)
+        fill(api.service, SHARED | {"nodes": SHARED["nodes"] | VMS})
         secrets: dict[str, str | None] = {"nobody": None}
         secrets |= {role.value: api.secret(role) for role in Role}
         secrets["tenant"] = api.secret(tenant="red")

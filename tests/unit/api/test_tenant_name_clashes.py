@@ -14,7 +14,7 @@ import pytest
 from tests.support.api.memory_service import MemoryService
 from tests.support.api.roles import TABLE
 from tests.support.api.served_tls import ServedTls, served_tls
-from tests.support.api.shared_host import SHARED, fill
+from tests.support.api.shared_host import SHARED, VMS, fill
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
@@ -36,15 +36,6 @@ FOREIGN = {
     "acls": ["blue-acl"],
     "groups": ["blue-clients", "both-blue"],
     "qos": ["blue-gold"],
-}
-VMS = {
-    f"{tenant}3": {
-        "kind": "vm",
-        "tenant": tenant,
-        "domain": f"{tenant}-vm3",
-        "interfaces": {mac: {"network": f"{tenant}-lan"}},
-    }
-    for tenant, mac in (("red", "52:54:00:00:09:01"), ("blue", "52:54:00:00:09:02"))
 }
 SITE = SHARED | {
     "nodes": SHARED["nodes"] | VMS | {"up-blue": {"kind": "uplink", "interface": "blue9", "network": "wan"}},

@@ -36,9 +36,11 @@ def test_a_changed_source_needs_a_new_build(
         bundle.PAGE_DIRECTORY, tmp_path / "page", ignore=shutil.ignore_patterns("__pycache__")
     )
     monkeypatch.setattr(bundle, "PAGE_DIRECTORY", source)
-    assert bundle.is_current()
+    # The build in the checkout may be older than its source, for example after `git pull`.
+    (tmp_path / bundle.CHECKSUM_NAME).write_text(bundle._source_checksum())
+    assert bundle.is_current(tmp_path)
     (source / name).write_text("changed")
-    assert not bundle.is_current()
+    assert not bundle.is_current(tmp_path)
 
 
 def test_an_error_of_npm_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
