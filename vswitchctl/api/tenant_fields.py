@@ -75,7 +75,9 @@ VISIBLE: Final[dict[type, str]] = {
         "node kind domain tenant network host linked_to mac addresses portgroup port_security acls audit qos "
         "status"
     ),
-    objects.NatView: "kind address protocol port target interface inside state check affinity health reason",
+    objects.NatView: (
+        "kind address through_host protocol port target interface inside state check affinity health reason"
+    ),
     objects.NodeView: "kind tenant host domain joined status",
     objects.PortGroupView: "tenant network policy interfaces",
     objects.RouteView: "kind to via",

@@ -338,7 +338,11 @@ CATALOG: Final[dict[str, Noun]] = {
             "source",
         ),
         optional=("port", "inside", "check", "affinity"),
-        cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
+        cells={
+            "address": lambda entry: "host's address" if entry.through_host else entry.address,
+            "port": lambda entry: f"{entry.protocol} {entry.port}".strip(),
+            "target": nat_target_text,
+        },
         names=_nat_names,
         no_match=(
             "no NAT entry matches the filter '{}'. You can select NAT entries by router name, address or "

@@ -13,12 +13,15 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.model.views.objects import NatView
 from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, future_target, target
+from vswitchctl.topology.queries.through_host import find_exits
 
 
 def nat_views(stored: Stored) -> Iterator[NatView]:
     """Yield the source NAT, the floating IPs and the port forwards of every router."""
+    behind_host = {found.router for found in find_exits(stored.topology)}
     for name, router in stored.topology.routers.items():
         for number, fields in enumerate(_translations(stored, name, router), 1):
+            fields["through_host"] = name in behind_host and fields["address"] == router.nat
             yield NatView(**router_entry_fields(stored, name, number), outside=router.outside or "", **fields)
 
 

@@ -146,6 +146,7 @@ class NatView(RouterEntry):
         )
     )
     address: str = Field(description="The outside address, or 'FIRST-LAST' for a pool.")
+    through_host: bool = Field(False, description="True if the host replaces `address` with its own.")
     protocol: str = ""
     port: str = Field("", description="The outside port or port range of a port forward.")
     networks: tuple[str, ...] = Field(

@@ -76,7 +76,7 @@ export const NAT_COLUMNS: Column<Schemas["NatView"]>[] = [
   { title: "Kind", value: (rule) => NAT_KINDS[rule.kind], onPhone: "leads" },
   {
     title: "Outside",
-    value: (rule) => `${rule.address} ${rule.protocol} ${rule.port}`,
+    value: (rule) => `${rule.through_host ? "host's address" : rule.address} ${rule.protocol} ${rule.port}`,
     width: 1.7,
     wraps: true,
     onPhone: "leads",
