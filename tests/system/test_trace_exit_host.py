@@ -63,6 +63,11 @@ def trace_inward(stack: Stack, sender: str, address: str, port: int, **asked: ob
     return traced(stack, sender, address, protocol="tcp", port=port, **asked)
 
 
+def test_the_nat_table_names_the_addresses_that_clients_use(applied: Stack) -> None:
+    output = " ".join(applied.cli("show", "nat").split())
+    assert "host's address tcp 8080" in output and f"{ROUTED} web1" in output, output
+
+
 def test_a_source_without_a_way_in_gets_its_remedy(applied: Stack) -> None:
     for source, to, message in (
         ("host", "web1", "kind: host-port"),
@@ -131,3 +136,20 @@ def test_a_host_address_stays_closed_to_a_device_that_does_not_forward(
     until(lambda: ask(PROVIDER, HOST4, 8081, seconds=1), "the forward has moved")
     assert not record((OFFICE, HOST4, 8081))
     assert "forwards nothing from eth1" in trace_inward(applied, OFFICE4, HOST4, 8081)["sentence"]
+
+
+@pytest.mark.parametrize("has_port", [False, True])
+def test_the_host_reaches_its_own_forwards(applied: Stack, tmp_path: Path, has_port: bool) -> None:
+    node = "  host: {kind: host-port, bridge: br-a, interfaces: {host0: {network: web, ip: 10.1.0.9/24}}}\n"
+    file = tmp_path / "t.yaml"
+    file.write_text(TOPOLOGY + node if has_port else TOPOLOGY)
+    applied.apply(file)
+    for address, port in ((HOST4, 8080), (ROUTED, 80)):
+        with socket.create_connection((address, port), scaled(20)) as client:
+            sender, _ = client.getsockname()
+        view = trace_inward(applied, "host", address, port)
+        assert view["delivered"], view["sentence"]
+        assert f"nw_src={sender}," in view["forth"]["packet"]
+    if has_port:
+        assert trace_inward(applied, "t/host:host0", HOST4, 8080)["delivered"], "the web UI sends this name"
+        assert trace_inward(applied, "host", FAR4, 80)["forth"]["verdict"] == "unknown"

@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 
-from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
 from vswitchctl.drivers.through_host.exit_routes import find_exit_ways, find_inbound_obstacle, find_obstacle
+from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
@@ -39,6 +40,29 @@ def with_forwarded_destination(
             ipv4_transit = exit_.transits[0]
             return request.model_copy(update={"to": str(ipv4_transit.router)})
     return request
+
+
+def find_way_from_host(request: TraceRequest, intent: Intent, host: str) -> TraceRequest | None:
+    """Move a packet of this host to the uplink of the router to which the host passes it, if there is one."""
+    if not address_of(request.to):
+        return None
+    address = ip_address(address_of(request.to))
+    headers = parse_headers(request.packet)
+    with RouteLookup() as lookup:
+        way = lookup.way(address)
+    for topology_name, exit_ in _list_exits(intent, host):
+        if _forwards(exit_, address, *protocol_and_port(request, headers)):
+            sender = address  # Linux sends to a local address from that same address.
+        elif exit_.device in way.devices and way.sources:
+            sender = min(way.sources, key=int)
+        else:
+            continue
+        fields = [request.packet] if request.packet else []
+        if headers.keys().isdisjoint({"nw_src", "ipv6_src"}):
+            fields.append(f"ip_src={sender}")
+        source = f"{topology_name}/{exit_.uplink}"
+        return request.model_copy(update={"source": source, "packet": ",".join(fields)})
+    return None
 
 
 def check_way_in(forth: Way, packet: Packet, source: Sender, intent: Intent, host: str) -> Way:

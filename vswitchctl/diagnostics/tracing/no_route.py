@@ -6,7 +6,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.topology import Vm
+from vswitchctl.model.topology import HostPort, Vm
 from vswitchctl.model.views.trace import Stage, Verdict, Way
 from vswitchctl.pipeline.trace_text import flow_text
 
@@ -19,6 +19,9 @@ def describe_missing_route(source: Sender, packet: Packet) -> Way:
     if isinstance(source.topology.nodes[node], Vm):
         verdict = "unknown"
         sentence += " in the topology, and the trace cannot see the routes inside a VM"
+    elif type(source.topology.nodes[node]) is HostPort:
+        verdict = "unknown"
+        sentence += " in the topology, and the trace does not follow the other routes of the host"
     stage = Stage(
         kind="source",
         text=f"{source.end} in network {source.network} has no route for {describe_packet(packet)}",

@@ -9,13 +9,14 @@ from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.flows.packet_fields import parse_headers
 from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
+from vswitchctl.diagnostics.tracing.exit_host import find_way_from_host
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.document.placement import is_here, placement
 from vswitchctl.model.identifiers import split_end
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import HostPort, Topology, Uplink
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.topology.queries.nat import outer_owner
@@ -57,7 +58,7 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
     """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
     address = address_of(request.source)
     try:
-        return Traced(request, trace(request))
+        return _trace_from_name(request, trace, read, host)
     except NotFound:
         if not address and request.source not in ("host", host):
             raise
@@ -69,6 +70,9 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
     if target and is_host:
         return _trace_from_host(request, trace, intent, target, host)
     if not address:
+        inward = find_way_from_host(request, intent, host)
+        if inward:
+            return Traced(inward, trace(inward))
         raise UserError(
             "the destination is not an endpoint", "give one of the host's addresses as the source"
         )
@@ -77,6 +81,24 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
         reason = f"no endpoint has the IP address {address}, and no uplink leads to it"
         raise UserError(reason, "to list the addresses, run: vswitchctl show addresses NETWORK")
     return traced
+
+
+def _trace_from_name(request: TraceRequest, trace: Trace, read: Callable[[], Intent], host: str) -> Traced:
+    """Trace a packet. If a port of this host does not send it, the host may pass it to a router instead."""
+    view = trace(request)
+    if view.forth.verdict == "unknown" and not view.forth.hops:
+        intent = read()
+        senders = named_nodes(intent, f"{view.topology}/{view.source}")
+        is_host = any(_is_port_of(host, stored, node) for stored, node in senders)
+        inward = find_way_from_host(request, intent, host) if is_host else None
+        if inward:
+            return Traced(inward, trace(inward))
+    return Traced(request, view)
+
+
+def _is_port_of(host: str, stored: Stored, node: str) -> bool:
+    is_port = type(stored.topology.nodes[node]) is HostPort
+    return is_port and is_here(placement(stored.topology).get(node, ""), host, stored.home)
 
 
 def _is_host_address(address: str) -> bool:
@@ -111,9 +133,7 @@ def _trace_from_host(
 ) -> Traced:
     topology = target.topology
     for end, interface in topology.endpoints().items():
-        node = split_end(end).node
-        is_port = type(topology.nodes[node]) is HostPort and interface.network == target.network
-        if is_port and is_here(placement(topology).get(node, ""), host, target.stored.home):
+        if interface.network == target.network and _is_port_of(host, target.stored, split_end(end).node):
             from_port = request.model_copy(update={"source": f"{topology.name}/{end}"})
             return Traced(from_port, trace(from_port))
     traced = _try_uplinks(request, trace, intent, target) if address_of(request.source) else None
