@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.support.browser import rows, show
-from tests.support.browser_editor import button
+from tests.support.browser_editor import apply_and_keep, button
 from tests.support.browser_forms import change_with_button, change_with_form, field, submit_form
 from tests.support.daemon.web_ui import page_of, run_script
 from tests.support.scenarios.everyday_tasks import ECHO_PORT, WITH_VMS, Office, do_everyday_tasks
@@ -68,7 +68,10 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
     with page_of(browser, stack) as page:
         show(page, "networks")
         expect(page.locator("h1")).to_have_text("Networks")
-        change_with_button(page, "Create a network for VMs")
+        button(page, "Create a network for VMs").click()
+        expect(page.locator(".plan-declared")).to_contain_text("through_host, which implies")
+        expect(page.locator(".plan-declared")).not_to_contain_text("uplink")
+        apply_and_keep(page)
         expect(button(page, "Create a network for VMs")).to_have_count(0)
         assert stack.cli("export", "local") == starter
         assert "name: local2" in stack.get("/topologies:starter")["text"]
@@ -88,10 +91,13 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
 
         show(page, "routers/nat")
         change_with_form(page, "Add port forward", {"Outside port": "8080", "Target": "vms/vm1:80"})
+        expect(page.get_by_role("table")).to_contain_text("host's address tcp 8080")
         assert not fetch_from_lan()
         show(page, "acls")
         change_with_form(page, "Add rule", {"ACL": "vms", "Protocol": "tcp", "Ports": "80"})
         until(fetch_from_lan, "the forward leads to the VM")
+        show_path(page, "host", "192.0.2.20", protocol="tcp", port=8080)
+        expect(page.locator(".verdict")).to_contain_text("reaches vm1")
     host.virsh("destroy", "vm1")
 
 

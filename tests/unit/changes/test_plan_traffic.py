@@ -505,3 +505,17 @@ def test_the_generated_parts_of_a_router_fold_into_it() -> None:
         (line,) = change_lines(changes, verbose=False)
         assert without_styles(line).startswith("~ router rr {through_host")
         assert len(list(change_lines(changes, verbose=True))) == 5
+
+
+@pytest.mark.parametrize("kind", ["host-port", "namespace, default_route: false"])
+def test_only_the_host_gains_nothing_from_a_way_out_through_itself(kind: str):
+    text = dedent("""\
+        name: t
+        networks: {web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, dhcp: true, libvirt: true}}
+        routers: {edge: {networks: web}}
+        nodes:
+          br0: {kind: bridge}
+          a: {kind: KIND, bridge: br0, interfaces: {a0: {network: web, ip: 10.1.0.9/24}}}
+        """).replace("KIND", kind)
+    lines = traffic(text, ("networks: web", "networks: web, through_host: true"))
+    assert any("a:a0 → outside" in line for line in lines) == (kind != "host-port")

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vswitchctl.changes.traffic.grouping import list_groups
 from vswitchctl.changes.traffic.groups import AddressKind, Group, GroupState
 from vswitchctl.changes.traffic.reach import Path, Reach, Side, Traffic, find_reach
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import HostPort, Topology
 from vswitchctl.reachability.addresses import VERSIONS, subnets
 from vswitchctl.reachability.boxes import Box, merge, subtract
 from vswitchctl.reachability.outside import exit_only_addresses
@@ -31,7 +31,8 @@ class Difference(NamedTuple):
 
     `is_implied` is true for a side way, such as link-local addresses or NAT, between stations that can also
     use their primary addresses for the same services. It is also true if an unchanged sender may be relayed
-    to a receiver, and the receiver's change for the outside says as much.
+    to a receiver, and the receiver's change for the outside says as much, or if the host could take a
+    detour through its own router.
     """
 
     gained: bool
@@ -165,6 +166,9 @@ class Comparison:
         if is_like_outside and not found.is_certain and not found.sender.group.may_send_otherwise:
             yield found._replace(is_implied=True)
             return
+        if _is_detour_of_host(found):
+            yield found._replace(is_implied=True)
+            return
         if not _is_side_way(found):
             yield found
             return
@@ -187,6 +191,17 @@ class Comparison:
 
 def has_most_addresses(some: Ranges) -> bool:
     return any(2 * (some & version).size > version.size for version in VERSIONS.values())
+
+
+def _is_detour_of_host(found: Difference) -> bool:
+    """Check whether the only host would need an added route, just to leave with its own address."""
+    senders = found.sender.group
+    is_way_out = found.path.through_host and found.receiver.group.port.is_uplink
+    if found.is_certain or not is_way_out or senders.port.hops:
+        return False
+    topology = senders.states[-1].site.topology
+    nodes = (topology.nodes.get(station.node) for station in senders.stations)
+    return len(topology.hosts) <= 1 and all(type(node) is HostPort for node in nodes)
 
 
 def _is_side_way(found: Difference) -> bool:

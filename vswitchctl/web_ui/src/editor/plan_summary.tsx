@@ -64,7 +64,7 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
       <Entries
         name="declared"
         title="Changes in the topology"
-        entries={declared?.changes}
+        entries={declared?.changes.filter((change) => !change.generated)}
         render={declaredEntry}
       />
       <Entries
