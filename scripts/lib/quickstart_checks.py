@@ -129,7 +129,8 @@ def check_rate() -> str:
     result = (
         f"red-{SERVER} sends {limited:.1f} Mbit/s (limit: {LIMIT_MBIT}), blue-{SERVER} {free:.0f} (no limit)"
     )
-    if not 0 < limited < 1.25 * LIMIT_MBIT:  # A busy host sends less, and a burst adds a little.
+    # A busy or emulated host sends less, and a burst adds a little.
+    if not LIMIT_MBIT / scaled(4) < limited < 1.25 * LIMIT_MBIT:
         raise Failed(result)
     return result
 

@@ -55,8 +55,10 @@ def test_quickstart_shows_what_is_expected_and_leaves_nothing(environment: dict[
     assert not run_dir.exists() or not list(run_dir.iterdir())
 
 
-def test_the_checks_fail_without_the_rules_that_they_measure(stack: Stack, tmp_path: Path) -> None:
-    text = (ROOT / "scripts/lib/quickstart.yaml").read_text().replace(", acls: web, qos: slow", "")
+@pytest.mark.parametrize("qos", ["", ", qos: slow"], ids=["unlimited", "starved"])
+def test_the_checks_fail_without_the_rules_that_they_measure(stack: Stack, tmp_path: Path, qos: str) -> None:
+    text = (ROOT / "scripts/lib/quickstart.yaml").read_text().replace("8mbit", "100kbit")
+    text = text.replace(", qos: slow", "").replace(", acls: web", qos)
     file = tmp_path / "crossed.yaml"
     file.write_text(
         text.replace("red-client", "X").replace("blue-client", "red-client").replace("X", "blue-client")
