@@ -228,6 +228,8 @@ def test_a_list_of_names_that_is_cut_off_says_so() -> None:
     [
         ("vm attach c1 vms", "virsh attach-interface c1 network vms"),
         ("vm detach c1 vms", "vm detach DOMAIN MAC"),
+        ("vm detach c1", "vswitchctl vm detach web1 52:54:"),
+        ("group add servers vm1", "members: [NETWORK/VM]"),
         ("vm forward vm1 8080:80", "forwards: ["),
         ("nat add --port-forward 8080:vm1:80", "forwards: ["),
         ("nat forward 8080 vm1:80", "forwards: ["),

@@ -95,7 +95,11 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "link down leaf1 spine1": "Rehearse the failure of a link.",
         "link up leaf1 spine1": "End the rehearsal.",
     },
-    "vm": {"vm list": "List the VMs.", "vm address web1 10.1.0.50": "Give the VM web1 a fixed address."},
+    "vm": {
+        "vm list": "List the VMs.",
+        "vm address web1 10.1.0.50": "Give the VM web1 a fixed address.",
+        "vm detach web1 52:54:00:12:34:56": "Detach a NIC that `vm list` shows.",
+    },
     "flows": {"flows --port web1": "List the flows of the VM web1."},
     "top": {"top --by port": "Show the traffic of each VM and other port."},
     "events": {"events --since 1h": "List the events of the last hour."},

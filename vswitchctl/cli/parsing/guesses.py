@@ -69,6 +69,10 @@ _NEW_NETWORK: Final = (
     "add 'NAME: {subnets: 10.2.0.0/24, dhcp: true, libvirt: true}' under 'networks' in the topology file, "
     "and then use: vswitchctl apply FILE"
 )
+_NEW_MEMBER: Final = (
+    "list the members as in 'groups: {NAME: {members: [NETWORK/VM]}}' in the topology file, and then use: "
+    "vswitchctl apply FILE"
+)
 _OTHER_NETWORK: Final = (
     "To change its network, use 'vswitchctl vm detach VM MAC --config', and then: virsh attach-interface VM "
     "network NETWORK --model virtio --persistent"
@@ -145,6 +149,7 @@ def _build_subcommand_advice() -> dict[tuple[str, str], str]:
         existing = ("set", "remove", "add") if group == "acl" else ("set", "remove")
         add(group, CREATE_VERBS, f"use: vswitchctl {group} set TOPOLOGY NAME FILE", existing=existing)
         add(group, DELETE_VERBS, f"use: vswitchctl {group} remove TOPOLOGY NAME", existing=existing)
+    add("group", ("add", "add-member"), _NEW_MEMBER)
     add("host", CREATE_VERBS, "add the host to the topology file, and use: vswitchctl cluster invite NAME")
     add("host", DELETE_VERBS, "to forget a removed host, use: vswitchctl host forget NAME")
     add("token", ("add", "new"), "use: vswitchctl token create")
