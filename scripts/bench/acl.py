@@ -7,7 +7,7 @@ node     The mean time to add or remove one endpoint with an automatic address.
 apply    The first change as a PUT of the whole topology, which the daemon must read and compare.
 file     The same change in the topology file, until `vswitchctl apply FILE --yes` ends.
 first    Applying the whole topology to an empty host (first_apply_s).
-servers  The CPU time of ovsdb-server and ovs-vswitchd in `first` and `change`. `daemon` is that of ours.
+servers  The CPU time of ovsdb-server and ovs-vswitchd in `first` and `change`. `daemon` is our daemon's.
 floor    The CPU time of the servers in `change`, plus a request for an empty list.
 command  Starting a Python that only imports the library of the command line.
 kept_kb  The growth of the daemon's memory for each change, after as many changes to warm up.
@@ -140,7 +140,7 @@ class Bench:
         self.site.switch.run("ovs-ofctl", "-O", "OpenFlow14", "--bundle", "add-flow", BRIDGE, FOREIGN)
 
     def spent(self) -> tuple[float, float]:
-        """Return the CPU seconds of the daemon, and those of ovsdb-server and ovs-vswitchd."""
+        """Return the CPU seconds of the daemon, and of ovsdb-server and ovs-vswitchd."""
         return cpu_seconds(self.site.daemon), cpu_seconds(*self.site.servers)
 
     def start_command(self) -> None:

@@ -180,7 +180,7 @@ def silence(host: Hypervisor) -> None:
 
 
 def floor(host: Hypervisor, stack: HypervisorStack, count: int) -> tuple[list[float], float]:
-    """Return the milliseconds of ovs-vswitchd for each added port, and those of the command itself."""
+    """Return the milliseconds of ovs-vswitchd for each added port, and of the command itself."""
     taken: dict[bool, list[float]] = {False: [], True: []}
     host.run("ip", "tuntap", "add", "floor0", "mode", "tap")
     for _ in range(count):

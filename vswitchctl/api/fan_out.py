@@ -194,7 +194,7 @@ class Elsewhere(Generic[V]):
     ) -> tuple[list[V], Missing]:
         """Return the merged list items of all hosts, and the error of each host that failed.
 
-        `read_local` reads the local host's items, and `restrict` filters those of another host. Raise an
+        `read_local` reads the local host's items, and `restrict` filters another host's items. Raise an
         error if the request is invalid or if all hosts fail.
         """
         parts = {self._peers.host: outcome(lambda: located(read_local(), self._peers.host))}

@@ -66,7 +66,7 @@ def _refusal(name: str, reason: str, remedy: str) -> Conflict:
 
 
 def _takes_from_another(name: str, current: CopiedTopologies, restored: CopiedTopologies) -> bool:
-    """Check whether a topology gets a device or a name that another one gives up in the same restore.
+    """Check whether the restore passes a device or a name from one topology to another.
 
     A plan changes only one topology, so it takes that for a conflict.
     """

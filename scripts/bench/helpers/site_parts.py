@@ -26,7 +26,7 @@ from vswitchctl.settings import Settings
 
 @dataclass
 class Site:
-    """A running host. `daemon` is a PID, and `servers` has those of ovs-vswitchd and the intent database."""
+    """A running host with its PIDs. The `servers` are ovs-vswitchd and the intent database."""
 
     switch: Switch
     client: Client

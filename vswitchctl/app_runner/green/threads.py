@@ -1,4 +1,4 @@
-"""Threads, timeouts and events that behave as those of eventlet 0.41, for which Ryu's apps were written."""
+"""Threads, timeouts and events that behave as in eventlet 0.41, for which Ryu's apps were written."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class GreenThread(gevent.Greenlet):  # type: ignore[misc]
 
 
 def spawn(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> GreenThread:
-    # The keywords of the function could clash with those of the class.
+    # The keywords of the function could clash with the class's keywords.
     thread = GreenThread(lambda: function(*args, **kwargs))
     thread.start()
     return thread

@@ -71,7 +71,7 @@ def join_services(items: Iterable[ServiceWords], way: str, suffix: str = "") -> 
 
 
 def is_all_traffic(some: Ranges) -> bool:
-    """Check whether the services are all those of their first IP version, and have no exception."""
+    """Check whether the services cover their first IP version completely, and have no exception."""
     items = list_services(some, 4) + list_services(some, 6)
     return items[:1] == [_ALL_TRAFFIC] and not any(item.excepted for item in items)
 

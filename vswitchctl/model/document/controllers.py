@@ -22,7 +22,7 @@ VERSION_SCHEMA: Final = patterns.either(
 UNIX: Final = "unix:"
 
 APP_ADDRESS: Final = "unix:/run/vswitchctl/app.sock"
-"""What `controller: app` stands for. It is in no home, because a file must mean the same to every reader."""
+"""The socket of `controller: app`. It is not in a home folder, so a file means the same to all users."""
 
 LINK_PATTERN: Final = "vswitchctl-*.controller"
 """The names of the sockets that lead to controllers, in the run directory of Open vSwitch."""

@@ -22,7 +22,7 @@ class MissedUplink(NamedTuple):
     def as_ends(self) -> tuple[str, str]:
         """Return the two ends under which the report is stored among the failed links.
 
-        They are in ascending order, unlike those of a hold, and name no link, because no name has a space.
+        They are in ascending order, unlike a hold's ends, and name no link, because no name has a space.
         """
         return self.witness, f"{self.witness} misses {self.uplink} {self.network}"
 

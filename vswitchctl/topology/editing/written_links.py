@@ -29,7 +29,7 @@ class LinkData(TypedDict):
 def carry_links(file: Data, old: list[LinkData], new: list[LinkData]) -> Data:
     """Return a copy of the file's data in which the links `new` replace the links `old`.
 
-    `old` begins with the links of the entries, in their order, and continues with those of the short forms.
+    `old` begins with the links of the entries, in their order, followed by the links of the short forms.
     """
     if Counter(map(fingerprint, old)) == Counter(map(fingerprint, new)):
         return file

@@ -1,4 +1,4 @@
-"""Find the endpoints that the file presents as routers. What they really forward is unknown."""
+"""Find the endpoints that the file presents as routers. The file does not say what they forward."""
 
 from __future__ import annotations
 

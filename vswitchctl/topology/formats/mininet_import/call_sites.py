@@ -102,7 +102,7 @@ def _raises_on_failure(frame: FrameType) -> bool:
 
 
 def next_statement() -> str:
-    """Return the start of the statement with which the script would go on, unless it only tidies up."""
+    """Return the start of the statement with which the script would continue, unless it only tidies up."""
     for frame, origin in _frames():
         if origin == "script":
             source = _source(frame.f_code.co_filename)

@@ -67,7 +67,7 @@ class Journal:
         return any(stamp in own_part for stamp in self.time_stamps)
 
     def unknown(self, event: str) -> None:
-        """Record that the script may go on differently under Mininet."""
+        """Record that the script may continue differently under Mininet."""
         if self.last_unknown is None or self.last_unknown.place != call_sites.current_place():
             self.last_unknown = self.add(Action.UNKNOWN, event)
 

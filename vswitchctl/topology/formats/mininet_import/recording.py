@@ -54,7 +54,7 @@ class Switch:
 
 
 class Action(StrEnum):
-    """What a step does. The comments say what its text holds."""
+    """The kind of a step. The comments say what its text holds."""
 
     # A command:
     RUN = auto()
@@ -83,7 +83,7 @@ COMMANDS: Final = (Action.RUN, Action.SEND, Action.SPAWN)
 
 @dataclass
 class Context:
-    """What a shell or a process inherits from the script."""
+    """The settings that a shell or a process inherits from the script."""
 
     directory: str
     environment: list[str] = field(default_factory=list)

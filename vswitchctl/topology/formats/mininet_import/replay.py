@@ -26,7 +26,7 @@ class Replay:
     reason: str = ""
     """Why the remaining steps are comments."""
     ends: Literal["nothing", "jobs", "everything"] = "nothing"
-    """What the script stops at its end. Mininet stops the jobs of its shells, but no process of `popen`."""
+    """The work that ends with the script. Mininet stops its shells' jobs, but no process of `popen`."""
 
     @property
     def may_change_files(self) -> bool:
@@ -57,7 +57,7 @@ def plan_replay(recording: Recording, set_up: SetUp, *, is_saved: bool) -> Repla
         elif lost_change is None and _may_change_files(step):
             lost_change = step
         if step.action in COMMANDS and (is_elsewhere or not is_saved):
-            # Mininet brings up every port, including those of the links that have a note already.
+            # Mininet brings up every port, even if its link already has a note.
             if not (step.is_by_mininet and re.fullmatch(r"ifconfig \S+ (up|down)", step.text)):
                 recording.omit_command(step)
         elif step.action == Action.CHANGE_FILE or (step.action in _FILE_ACTIONS and not is_saved):
