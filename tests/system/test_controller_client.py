@@ -124,6 +124,20 @@ def test_a_block_waits_for_its_app_and_cleans_up_after_an_error(
     assert "s1" not in stack.vsctl("list-br")
 
 
+def test_a_killed_program_leaves_no_process(stack: Stack, topology: dict) -> None:
+    program = f"""
+import signal
+from vswitchctl.client import Client
+with Client() as client, client.running({topology}, app="ryu.app.simple_switch_13"):
+    client.run("h1", "setsid sleep 92 &")
+    signal.raise_signal(signal.SIGKILL)
+"""
+    killed = subprocess.run([sys.executable, "-c", program], env=stack.env, check=False)
+    assert killed.returncode == -signal.SIGKILL
+    until(lambda: "simple_switch_13" not in run("ps", "-ewwo", "args"), "the app has ended")
+    until(lambda: not run("ip", "netns", "pids", "h1"), "the command has ended")
+
+
 def test_a_broken_app_applies_nothing(client: Client, topology: dict) -> None:
     with pytest.raises(UserError, match="the app has ended"), client.running(topology, app="absent.py"):
         pass

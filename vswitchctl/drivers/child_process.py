@@ -1,4 +1,4 @@
-"""Start and end the processes of the Python client."""
+"""Start and end the processes of the Python client. As a program, the module ends those with a mark."""
 
 from __future__ import annotations
 
@@ -26,18 +26,22 @@ class Children(ExitStack):
         """Run a Python module with its arguments, and pass the options to Popen."""
         if not self._mark:
             self._mark = f"STARTED_BY_{secrets.token_hex(8)}"
-            self.callback(self._kill_detached)
+            # A separate process also cleans up if a signal kills the caller, which closes the pipe.
+            command = [sys.executable, "-P", "-m", __name__, self._mark]
+            cleaner = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
+            self.callback(cleaner.communicate, b"\n")
         options = {"stdin": subprocess.DEVNULL, "text": True, "env": {**env, self._mark: "1"}, **options}
         process = subprocess.Popen([sys.executable, "-P", "-m", *module], start_new_session=True, **options)
         self.enter_context(process)
         self.callback(end_group, process)
         return process
 
-    def _kill_detached(self) -> None:
-        for process in Path("/proc").glob("[0-9]*"):
-            with suppress(OSError):  # The process has ended, or belongs to another user.
-                if self._mark.encode() in (process / "environ").read_bytes():
-                    os.kill(int(process.name), signal.SIGKILL)
+
+def _kill_marked(mark: str) -> None:
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # The process has ended, or belongs to another user.
+            if f"{mark}=1".encode() in (process / "environ").read_bytes().split(b"\0"):
+                os.kill(int(process.name), signal.SIGKILL)
 
 
 def end_group(process: subprocess.Popen[str]) -> None:
@@ -46,3 +50,8 @@ def end_group(process: subprocess.Popen[str]) -> None:
             os.killpg(process.pid, number)
             with suppress(subprocess.TimeoutExpired):
                 process.wait(scaled(5.0))
+
+
+if __name__ == "__main__":
+    sys.stdin.readline()
+    _kill_marked(sys.argv[1])
