@@ -221,7 +221,8 @@ def _read_file_facts(settings: Settings) -> Iterator[FileFact]:
     databases = [settings.state_dir / "intent.db"]
     if settings.ovs_remote == settings.private_ovs_remote:
         yield file_fact(ovs, "directory")
-        sockets += sorted(path for path in ovs.glob("*") if path.is_socket())
+        # A link leads to the socket of a controller, which may belong to any user.
+        sockets += sorted(path for path in ovs.glob("*") if path.is_socket() and not path.is_symlink())
         databases.append(settings.state_dir / "ovs" / "conf.db")
     yield from (file_fact(path, "socket") for path in sockets)
     yield from (file_fact(path, "database") for path in databases)
