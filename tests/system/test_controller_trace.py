@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
 from pathlib import Path
 
 import networkx as nx
@@ -10,6 +12,7 @@ import yaml
 from playwright.sync_api import Browser, expect
 
 from tests.support.browser import rows, show
+from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of
 from tests.support.scenarios.random_flows import mac, topology
@@ -133,15 +136,17 @@ def test_a_flow_names_its_line(stack: Stack, tmp_path: Path, version: str, own: 
             assert reason in sentence
             assert called(port) in sentence
         assert trace(stack, protocol="udp", port=8)["forth"]["hops"][0]["installed_by"] == lines(own[0])
-        assert "s0 sends the packet to its controller" in stack.cli(
-            "trace", "h0", "h1", "--udp", "4444", code=1
-        )
+        missed = stack.cli("trace", "h0", "h1", "--udp", "4444", code=1)
+        assert "→ send to the controller" in missed
+        assert "s0 sends the packet to its controller" in missed
 
         until(lambda: stack.get("/flows?bridge=s0")[0]["age"] > MAX_DELAY * 1.2, "the flows have aged")
         stack.ofctl("mod-flows", "s0", "udp,udp_dst=3,actions=output:2")
         stack.ofctl("add-flow", "s0", "cookie=7,priority=4,udp,udp_dst=4,actions=output:1")
         stack.ofctl("add-flow", "s0", "cookie=7,priority=30,udp,udp_dst=6,actions=in_port")
         assert origins(stack) == expected | {3: [], 4: [], 30: []}
+        os.chown(tmp_path / ".vswitchctl/app.sock", 65534, -1)
+        assert "belongs to user 65534" not in stack.call("doctor").stdout
     assert "a traced packet has arrived" not in output.read_text()
 
 
@@ -168,11 +173,32 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     assert "from the address 10.0.0.2 instead of 10.0.0.9" in trace(stack, **request)["sentence"]
     stack.ofctl("add-flow", "s0", "tcp,in_port=2,actions=mod_nw_src:10.0.0.9,1")
     assert trace(stack, **request)["sentence"] == "h0:eth0 reaches h1:eth0; the reply comes back"
+    with stack.http() as http:
+        assert "ping first" in http.post("/trace", json={"source": "h0", "to": "10.0.0.9"}).text
+    run("ip", "-n", "h0", "neigh", "add", "10.0.0.9", "lladdr", mac(8), "dev", "eth0", "nud", "stale")
+    assert f"dl_dst={mac(8)}" in trace(stack, to="10.0.0.9")["forth"]["packet"]
+    for rewrite, mismatch in {
+        "mod_tp_dst:99": "from port 99 instead of 53",
+        "mod_tp_src:99": "for port 99 instead of 50000",
+        "mod_nw_src:10.0.0.7": "for the address 10.0.0.7 instead of 10.0.0.1",
+    }.items():
+        stack.ofctl("add-flow", "s0", f"udp,in_port=1,actions={rewrite},2")
+        assert mismatch in trace(stack, protocol="udp", port=53)["sentence"]
     assert trace(stack, to="10.0.0.255")["delivered"]
     for actions in ("ct(table=1)", "push_mpls:0x8847,2"):
         stack.ofctl("add-flow", "s0", f"icmp,actions={actions}")
         assert "cannot follow" in trace(stack)["sentence"]
+    stack.ofctl("add-flow", "s0", "icmp,actions=write_actions(output:2),goto_table:1")
+    stack.ofctl("add-flow", "s0", "table=1,icmp,icmp_type=8,actions=ct(table=2)")
+    assert "can make Open vSwitch abort" in stack.call("trace", "h0", "h1").stderr
+    stack.ofctl("add-flow", "s0", "icmp,actions=drop")
+    with subprocess.Popen(["ip", "netns", "exec", "h0", "ping", "-qi0.1", "-w30", "10.0.0.2"]) as ping:
+        assert "in table 0 of bridge s0" in stack.call("trace", "--live", "h0", "--count", "1").stdout
+        ping.terminate()
     stack.ofctl("del-flows", "s0", "icmp")
+    stack.ofctl("mod-port", "s1", "2", "no-receive")
+    assert "s1: the controller has blocked the input port" in trace(stack)["sentence"]
+    stack.ofctl("mod-port", "s1", "2", "receive")
     stack.ofctl("mod-port", "s0", "2", "down")
     until(
         lambda: not trace(stack)["delivered"], "a port that the controller has set down loses the packet", 10

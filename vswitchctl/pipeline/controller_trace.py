@@ -59,6 +59,9 @@ def parse_handling(bridge: str, text: str) -> Handling:
         hashes=min(int(hash_mask[1], 0) + 1, _MAX_HASHES) if hash_mask else 1,
         drop_reason=next(reasons, "the flow sends the packet to no link"),
     )
+    first = handling.steps[0]
+    if first.priority is not None and not first.actions:  # OFPPC_NO_RECV skips them without a remark.
+        handling.drop_reason = "the controller has blocked the input port"
     flow = text_after("Flow: ", text) or ""
     actions = text_after("Datapath actions: ", text) or "?"
     _execute(handling, actions, headers(flow) | only_keys(parse_pairs(flow), _TAG))

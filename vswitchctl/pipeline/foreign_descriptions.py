@@ -19,7 +19,7 @@ _PHRASES = {
     "FLOOD": "flood",
     "ALL": "out by all other ports",
     "LOCAL": "out by port LOCAL",
-    "CONTROLLER(:65535)?": "send to the controller",
+    r"CONTROLLER(:65535)?|controller\(reason=\)": "send to the controller",
     r"CONTROLLER:(\d+)": r"send to the controller (max_len \1)",
     r"goto_table:(\d+)": r"then table \1",
     r"resubmit\(,(\d+)\)": r"look up the packet in table \1",

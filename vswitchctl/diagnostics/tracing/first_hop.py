@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.drivers.netlink.neighbours import read_neighbour
+from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.assigned_addresses import list_vacant
+from vswitchctl.topology.queries.controllers import controlled_ends
 from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
 from vswitchctl.topology.queries.dns_records import name_scopes
 from vswitchctl.topology.queries.endpoint_routes import find_route
@@ -135,7 +139,7 @@ def _is_router_address(source: Sender, address: str) -> bool:
 
 
 def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
-    """Return a placeholder MAC address for an undeclared device in the sender's subnet.
+    """Return the learned MAC address, or a placeholder, for an undeclared device in the sender's subnet.
 
     Raise UserError if the address is a virtual IP, or if the network cannot contain undeclared devices.
     """
@@ -148,13 +152,17 @@ def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
                 f"{holders[0]} --packet ip_dst={address}"
             ),
         )
+    remedy = "specify the destination MAC address with --packet dl_dst=MAC"
+    if source.end in controlled_ends(source.topology):  # An app may act as a router or a load balancer.
+        node, device = split_end(source.end)
+        with suppress(OSError):  # The sender is a VM, or is on another host.
+            if learned := run_in_namespace(node, lambda: read_neighbour(device, source.mac, address)):
+                return learned
+            remedy = f"if your app answers ARP for it, ping first, or {remedy}"
     if not exits_to_undeclared(source):
         reason = f"no declared endpoint in network {source.network} has the address {address}"
         absent = describe_absent_holder(source, address)
-        raise UserError(
-            f"{reason}; {absent}" if absent else reason,
-            "specify the destination MAC address with --packet dl_dst=MAC",
-        )
+        raise UserError(f"{reason}; {absent}" if absent else reason, remedy)
     return UNDECLARED_HOST_MAC
 
 

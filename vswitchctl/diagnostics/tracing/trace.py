@@ -17,7 +17,12 @@ from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
 from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
-from vswitchctl.diagnostics.tracing.controlled.report import controlled_hop, judge_stops, with_other_copies
+from vswitchctl.diagnostics.tracing.controlled.report import (
+    controlled_hop,
+    find_reply_mismatch,
+    judge_stops,
+    with_other_copies,
+)
 from vswitchctl.diagnostics.tracing.controlled.walker import ADDRESS_FIELDS, ControllerWalker
 from vswitchctl.diagnostics.tracing.dns_names import resolve_destination
 from vswitchctl.diagnostics.tracing.emulation import predict_on_linux_bridges, predict_way, with_round_trip
@@ -383,7 +388,7 @@ def _trace_reply_from_host(hosts: Hosts, packet: Packet, source: Sender, walk: W
 
 
 def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
-    _, asked_address = packet.addresses
+    sent = packet
     arrived = walk.arrived.get(to.via or to.end, packet.fields)
     if walk.translations:
         packet = replace(packet, fields=arrived)
@@ -398,9 +403,8 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
         except UserError:
             if not is_controlled:
                 raise
-            next_hop = arrived[
-                "dl_src"
-            ]  # The controller acts as a router that the topology does not declare.
+            # The controller acts as a router that the topology does not declare.
+            next_hop = arrived["dl_src"]
     else:  # The reply comes from an exit host, which sends it to the router.
         next_hop = to.topology.gateway_mac(to.network)
         goal = goal._replace(apart="")
@@ -414,9 +418,9 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
         goal = Destination(goal.wanted | uplinks, end=True)
     reply, back = _trace_direction(hosts, answer, to, source.end, goal, request_walk=walk)
     if walk.controlled and reply.verdict == "delivered" and source.end in back.arrived:
-        sender, _ = Packet(back.arrived[source.end]).addresses
-        if ip_address(sender) != ip_address(asked_address):
-            sentence = f"it reaches {source.end} from the address {sender} instead of {asked_address}"
+        mismatch = find_reply_mismatch(sent, Packet(back.arrived[source.end]))
+        if mismatch:
+            sentence = f"it reaches {source.end} {mismatch}"
             return reply.model_copy(update={"verdict": "elsewhere", "sentence": sentence})
     return reply
 

@@ -64,7 +64,7 @@ class Judge(FlowOrigins):
         owner, rule = cause or (None, 0)
         return Hop(
             bridge=step.bridge,
-            table=table_word(step.table),
+            table=str(step.table) if step.bridge in self.names.controlled else table_word(step.table),
             priority=step.priority,
             match=step.match,
             actions=step.actions,

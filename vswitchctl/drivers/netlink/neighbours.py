@@ -1,4 +1,4 @@
-"""Remove learned entries from the neighbour cache, which holds the results of ARP and of IPv6's ND."""
+"""Read and remove entries of the neighbour cache, which holds the results of ARP and of IPv6's ND."""
 
 from __future__ import annotations
 
@@ -27,6 +27,25 @@ def list_neighbours(channel: Channel, family: int) -> list[bytes]:
     """Return the entries of an address family, where AF_UNSPEC means IPv4 and IPv6. Raises ApplyError."""
     header = HEADER.pack(HEADER.size + NEIGHBOUR.size, rtnl.RTM_GETNEIGH, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
     return channel.dump_by(header + NEIGHBOUR.pack(family, 0, 0, 0, 0))
+
+
+def read_neighbour(device: str, own_mac: str, address: str) -> str:
+    """Return the MAC address that a device of the thread's namespace knows for an address, or ''.
+
+    Only a device with `own_mac` counts, because names repeat on other hosts. Raises OSError and ApplyError.
+    """
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as probe:
+        probe.bind((device, 0))
+        if probe.getsockname()[-1].hex(":") != own_mac:
+            return ""
+    with closing(Channel(0)) as channel:
+        wanted = channel.index(device), ip_address(address).packed
+        for entry in list_neighbours(channel, socket.AF_UNSPEC):
+            _, index, _, _, _ = NEIGHBOUR.unpack_from(entry)
+            values = attributes(entry, NEIGHBOUR.size)
+            if (index, values[NDA["NDA_DST"]]) == wanted:
+                return values.get(NDA["NDA_LLADDR"], b"").hex(":")
+    return ""
 
 
 def forget_neighbours(device: str, addresses: Collection[str]) -> None:

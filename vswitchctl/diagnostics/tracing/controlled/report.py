@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from ipaddress import ip_address
 
+from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.controlled.walker import find_loop
 from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Destination
 from vswitchctl.diagnostics.tracing.walk import Ending, Stop, Walk
 from vswitchctl.model.views.trace import Hop, Way
@@ -95,6 +98,24 @@ def _describe_stop(stop: Stop, hop: Hop) -> Decision:
 
 def _describe_loop(walk: Walk, loop: Sequence[int]) -> str:
     return f"circles in a loop through the bridges {', '.join(walk.steps[step].bridge for step in loop)}"
+
+
+def find_reply_mismatch(request: Packet, reply: Packet) -> str:
+    """Describe the header for which the sender of a request ignores the reply, or return ''."""
+    sent, received = request.connection, reply.connection
+    if sent is None or received is None:
+        return ""
+    comparisons: dict[str, tuple[object, object]] = {
+        "from the address": (ip_address(received.source), ip_address(sent.destination)),
+        "for the address": (ip_address(received.destination), ip_address(sent.source)),
+    }
+    if sent.protocol in PORT_PROTOCOLS:
+        comparisons["from port"] = int(received.source_port, 0), int(sent.destination_port, 0)
+        comparisons["for port"] = int(received.destination_port, 0), int(sent.source_port, 0)
+    for words, (actual, expected) in comparisons.items():
+        if actual != expected:
+            return f"{words} {actual} instead of {expected}"
+    return ""
 
 
 def with_other_copies(way: Way, hosts: Hosts, walk: Walk, shown_steps: Sequence[int], ip_version: int) -> Way:
