@@ -7,7 +7,8 @@ installs the flows and reads everything back.
 The start of the command line is left out, because the benchmark calls the API, and so is writing the shell's
 script. The daemon does its dry run in the first round, as it would for a `plan`.
 
-The floor is the CPU time of ovs-vswitchd, both database servers and the daemon's system calls in our turn.
+The floor of an apply is the CPU time of ovs-vswitchd, both database servers and the daemon's system calls.
+That of a destroy is the elapsed time of `ovs-vsctl del-br`, which mostly waits for the kernel to close ports.
 The last line is one JSON object, in which a ratio below 1 means that we are faster.
 """
 
@@ -169,7 +170,10 @@ class Shell:
             f"ovs-vsctl {' '.join(self._bridges(bench))}\n"
         )
         bridges = " ".join(f"-- del-br {name}" for name in bench.bridges)
-        self._down.write_text(f"set -e\novs-vsctl {bridges}\nip -batch {removed}\n")
+        self._down.write_text(f"ip -batch {removed}\n")
+        self._delete_bridges = directory / "bridges.sh"
+        self._delete_bridges.write_text(f"ovs-vsctl {bridges}\n")
+        self.bridge_seconds = 0.0
 
     def _bridges(self, bench: Bench) -> list[str]:
         words = []
@@ -199,6 +203,9 @@ class Shell:
         self._run(self._up)
 
     def down(self) -> None:
+        started = time.perf_counter()
+        self._run(self._delete_bridges)
+        self.bridge_seconds = time.perf_counter() - started
         self._run(self._down)
 
     def _run(self, script: Path) -> None:
@@ -252,6 +259,7 @@ def measure(bench: Bench, ours: Ours, rounds: int) -> dict[str, list[float]]:
     def shell(counted: bool) -> None:
         note("shell apply", bench.timed(bench.shell.up, bench.numbered, "every port has a number"), counted)
         note("shell destroy", bench.timed(bench.shell.down, bench.gone, "nothing is left"), counted)
+        note("destroy floor", bench.shell.bridge_seconds, counted)
 
     def us(counted: bool) -> None:
         spent = bench.floor()
@@ -261,9 +269,7 @@ def measure(bench: Bench, ours: Ours, rounds: int) -> dict[str, list[float]]:
         note("reapply", bench.timed(ours.up, bench.numbered, "every port has a number"), counted)
         if ours.changes:
             sys.exit(f"bench/topology: the unchanged apply made {ours.changes} changes")
-        spent = bench.floor()
         note("destroy", bench.timed(ours.down, bench.gone, "nothing is left"), counted)
-        note("destroy floor", bench.floor() - spent, counted)
 
     for number in range(rounds + 1):
         print(f"round {number} of {rounds}", flush=True)

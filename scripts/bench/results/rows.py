@@ -83,7 +83,7 @@ def _ovn_restart(figures: Figures) -> str:
     return EMPTY if elapsed == EMPTY else f"OVN with {figures['acl.ovn_flows_1000']:,.0f} flows: {elapsed}"
 
 
-def _namespaces(work: str, command: str) -> Row:
+def _namespaces(work: str, command: str, floor: str) -> Row:
     result = f"topology.{command}_seconds"
     shell = f"topology.shell_{command}_seconds"
     return Row(
@@ -91,7 +91,7 @@ def _namespaces(work: str, command: str) -> Row:
         "topology",
         duration_with_ratio(result, shell, 1000),
         duration(shell, 1000, "`ip -batch` and `ovs-vsctl`: {}"),
-        duration(f"topology.{command}_floor_seconds", 1000, "Kernel and servers: {}"),
+        duration(f"topology.{command}_floor_seconds", 1000, floor),
     )
 
 
@@ -116,8 +116,8 @@ def _change_through_api(ports: int) -> Row:
 
 
 ROWS = (
-    _namespaces("Create 100 namespaces on 4 bridges", "apply"),
-    _namespaces("Delete 100 namespaces on 4 bridges", "destroy"),
+    _namespaces("Create 100 namespaces on 4 bridges", "apply", "Kernel and servers: {}"),
+    _namespaces("Delete 100 namespaces on 4 bridges", "destroy", "Deleting the bridges only: {}"),
     Row(
         "Install 100,000 flows",
         "flows",
