@@ -118,9 +118,10 @@ def measured(
 
 ROWS: Mapping[str, Callable[[Sequence[Move]], str]] = {
     "pause (downtime)": lambda moves: _ms(one.pause for one in moves),
-    "packet loss window": lambda moves: _ms(one.gap for one in moves),
+    "gap at the switch-over": lambda moves: _ms(one.gap for one in moves),
     "added by the network": lambda moves: _ms(one.added for one in moves),
-    "packets lost": lambda moves: f"{median(one.lost for one in moves):.0f}",
+    "pings lost in the pause": lambda moves: f"{median(one.lost_paused for one in moves):.0f}",
+    "pings lost outside it": lambda moves: f"{median(one.lost - one.lost_paused for one in moves):.0f}",
     "duplicate packets": lambda moves: str(sum(one.duplicates for one in moves)),
     "connections that survive": lambda moves: _survived(moves, KINDS),
     "through a floating IP": lambda moves: _survived(moves, TRANSLATED[:1]),
@@ -216,9 +217,10 @@ def main() -> None:
     found = measured(ways, chosen.rounds, chosen.others, Console(stderr=True))
     if chosen.table or chosen.only_ours:
         Console().print(table(found))
-        survived, opened = _connections(found["ours"], (*KINDS, *TRANSLATED))
-        if survived < opened:
-            sys.exit(f"The check failed: with vswitchctl, only {survived} of {opened} connections survived.")
+        _, opened = _connections(found["ours"], (*KINDS, *TRANSLATED))
+        lost = _lost(found["ours"])
+        if lost:
+            sys.exit(f"The check failed: with vswitchctl, {lost} of {opened} connections were lost.")
         print(f"The check passed: with vswitchctl, all {opened} connections survived.")
         return
     for name, moves in found.items():

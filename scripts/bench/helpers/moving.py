@@ -62,7 +62,8 @@ class Move:
     pause       The time from QEMU's STOP on the source until its RESUME on the destination.
     gap         The time from the VM's last packet on the source until its first on the destination.
     redirected  The time from STOP until that first packet.
-    lost        The packets that got no reply.
+    lost        The packets that got no reply, from before the migration until the connections have resumed.
+    lost_paused Those of them that were sent during the pause.
     duplicates  The replies that arrived more than once.
     survived    The kinds of connection that work again in the time that TCP needs for a retransmission.
     late        The kinds that work only after that. It is None for a setup that is known to lose connections.
@@ -75,6 +76,7 @@ class Move:
     gap: float
     redirected: float
     lost: int
+    lost_paused: int
     duplicates: int
     survived: tuple[str, ...]
     late: tuple[str, ...] | None
@@ -270,13 +272,15 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
     answered = Counter(number for number, _ in said["answers"])
     got = [sent[number] / 1e9 for number in sorted(answered)]
     first = next(when for when in got if when > stopped)
+    lost = [sent[number] / 1e9 for number in range(max(answered)) if number not in answered]
     return Move(
         copying=(stopped - began) * 1e3,
         pause=(resumed - stopped) * 1e3,
         control=pauses.control * 1e3,
         gap=(first - max(when for when in got if when <= stopped)) * 1e3 - PROBE_MS,
         redirected=(first - stopped) * 1e3,
-        lost=max(answered) + 1 - len(answered),
+        lost=len(lost),
+        lost_paused=sum(stopped < when <= resumed for when in lost),
         duplicates=answered.total() - len(answered),
         survived=survived,
         late=late,
