@@ -89,7 +89,8 @@ def _header(proposal: Proposal, with_schema: bool) -> Iterator[str]:
     if with_schema:
         yield f"# yaml-language-server: $schema=./{SCHEMA_FILE}"
         yield "#"
-    yield f"# This file describes {TITLES[template]}. Review every comment that begins with CHECK."
+    review = " Review every comment that begins with CHECK." if proposal.checks else ""
+    yield f"# This file describes {TITLES[template]}.{review}"
     yield "# You do not need to list VMs in this file. To connect a VM, give libvirt the network's name:"
     yield "#"
     yield f"#   virt-install --network network={network_names(template)[0]} ..."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
@@ -88,7 +89,13 @@ def add(
     from vswitchctl.cli.acl_add.placement import insert_rule
     from vswitchctl.features.acl.rule_words import rule_words
 
-    if (source is None) == (to is None):
+    if source is not None and to is not None:
+        raise UserError(
+            "a rule has either --from or --to, because its other end is every interface with the ACL",
+            f"find the ACL of {to} with 'vswitchctl show interfaces', and use: vswitchctl acl add ACL "
+            f"--from {shlex.quote(source)} --tcp {tcp or 'PORTS'} --action allow|deny",
+        )
+    if source is None and to is None:
         raise UserError(
             "the rule needs either --from or --to",
             "use --from for an inbound rule, such as --from any, or --to for an outbound rule",

@@ -22,6 +22,7 @@ from vswitchctl.cli.parsing.options import (
     split_words,
     take_leading_formats,
 )
+from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.runtime.surrogates import find_surrogates
 
@@ -246,6 +247,7 @@ class Group(TyperGroup):
                     f"the command '{ctx.command_path}' needs a subcommand",
                     f"add one of these subcommands: {choices}",
                 )
+        self.suggest_commands = not advise_on_task(args[:1])  # 'limit' is a task, and no slip for 'list'.
         return super().parse_args(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:

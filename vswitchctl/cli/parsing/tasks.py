@@ -23,7 +23,10 @@ TASKS: Final = {
         "find the ACL with 'vswitchctl show interfaces', and use: vswitchctl acl add ACL --from PEER --tcp "
         "PORT --action allow|deny"
     ),
-    "dns hostname": "add 'dhcp: {records: {NAME: ADDRESS}}' to the network" + _APPLY,
+    "dns hostname nameserver resolver": (
+        "give the network 'dhcp: {records: {NAME: ADDRESS}}' for a name, or 'dhcp: {resolvers: [ADDRESS]}' "
+        "for another DNS server" + _APPLY
+    ),
     "mirror span": "add 'mirror: {to: \"SENSOR:eth0\"}' to the port group or interface" + _APPLY,
     "mtu": "add 'mtu: BYTES' to the network" + _APPLY,
     "vlan trunk uplink": (
