@@ -150,7 +150,7 @@ def _closing_lines(view: StatusView, verbose: bool = False) -> Iterator[str]:
     for line in status_warnings(view, verbose=verbose):
         yield f"Warning: {line}"
     if view.warnings:
-        yield "Warnings do not count as problems. To list or accept them, see: vswitchctl warning --help"
+        yield "A warning does not count as a problem. To list or accept it, see: vswitchctl warning --help"
     if verbose:
         yield from accepted_lines(view)
     count = len(view.problems)
