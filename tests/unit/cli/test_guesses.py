@@ -260,3 +260,10 @@ def test_a_fixed_address_needs_the_network_only_if_there_is_a_choice(cli: Comman
     assert "~ network a: addresses" in cli.run("vm", "address", "vm1", "10.1.0.50", "--dry-run").out
     cli.run("apply", "--yes", cli.write("t.yaml", text + "  b: {subnets: 10.2.0.0/24, libvirt: true}\n"))
     assert "write a/vm1 or b/vm1" in cli.run("vm", "address", "vm1", "10.1.0.50").err
+
+
+def test_a_bridge_stands_for_its_ports(cli: CommandLine) -> None:
+    text = "name: t\nnodes: {br0: {kind: bridge}, br1: {kind: bridge}}\nlinks: [{ends: [br0, br1]}]\n"
+    cli.run("apply", "--yes", cli.write("t.yaml", text))
+    ports = json.loads(cli.run("show", "ports", "br0", "--json").out)
+    assert [port["bridge"] for port in ports] == ["br0"]

@@ -105,8 +105,11 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
     # If a VM is not found, for example because its host is down, look for its declaration in the topology.
     if plural == "vms" and not matches:
         matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
+    bridge_ports = [port for port in views if port.bridge == name] if plural == "ports" else []
     if matches:
         print_matches(site, name, matches, json)
+    elif bridge_ports:
+        _print_list(site, plural, bridge_ports, json, plural)
     # `show TYPE list` lists all objects, unless one of them is named "list".
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
