@@ -265,5 +265,6 @@ def test_a_fixed_address_needs_the_network_only_if_there_is_a_choice(cli: Comman
 def test_a_bridge_stands_for_its_ports(cli: CommandLine) -> None:
     text = "name: t\nnodes: {br0: {kind: bridge}, br1: {kind: bridge}}\nlinks: [{ends: [br0, br1]}]\n"
     cli.run("apply", "--yes", cli.write("t.yaml", text))
-    ports = json.loads(cli.run("show", "ports", "br0", "--json").out)
-    assert [port["bridge"] for port in ports] == ["br0"]
+    for name in ("br0", "t/br0"):
+        ports = json.loads(cli.run("show", "ports", name, "--json").out)
+        assert [port["bridge"] for port in ports] == ["br0"]

@@ -344,6 +344,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "target": nat_target_text,
         },
         names=_nat_names,
+        parent="router",
         no_match=(
             "no NAT entry matches the filter '{}'. You can select NAT entries by router name, address or "
             "translation target"
@@ -355,6 +356,7 @@ CATALOG: Final[dict[str, Noun]] = {
         _create_reader("/routes"),
         ("router", "topology", "kind", "to", "via", "network", "source"),
         names=lambda route: (route.router, route.to, route.via, route.network),
+        parent="router",
         no_match="no route matches the filter '{}'. You can select routes by router name or by destination",
         is_table=True,
     ),
@@ -379,6 +381,7 @@ CATALOG: Final[dict[str, Noun]] = {
         _ADDRESS_COLUMNS,
         optional=("mac", "host", "lease"),
         names=_address_names,
+        parent="network",
         no_match=(
             "no address matches the filter '{}'. You can select addresses by network, IP address or endpoint"
         ),
@@ -390,6 +393,7 @@ CATALOG: Final[dict[str, Noun]] = {
         _ADDRESS_COLUMNS,
         cells={"lease": lambda address: address.lease or "static"},
         names=_address_names,
+        parent="network",
         no_match="no DHCP lease matches the network, IP address or endpoint '{}'",
         is_table=True,
     ),
@@ -415,6 +419,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "type": lambda port: port.type or "system",
         },
         names=lambda port: (port.name, f"{port.bridge}/{port.name}"),
+        parent="bridge",
     ),
     "links": Noun(
         "link",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from ipaddress import ip_address
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 import typer
@@ -98,18 +99,18 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
     selected = noun.select(views, name)
     if noun.is_table:
         selected = selected or _rows_with_address(views, name)
-        if selected or _is_owner_without_rows(site, plural, name):
-            _print_list(site, plural, selected, json, f"{EMPTY_LISTS.get(plural, plural)} for '{name}'")
+        if selected:
+            _print_list(site, plural, selected, json, plural)
             return
     matches = [Match(plural, view) for view in selected]
     # If a VM is not found, for example because its host is down, look for its declaration in the topology.
     if plural == "vms" and not matches:
         matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
-    bridge_ports = [port for port in views if port.bridge == name] if plural == "ports" else []
     if matches:
         print_matches(site, name, matches, json)
-    elif bridge_ports:
-        _print_list(site, plural, bridge_ports, json, plural)
+    elif noun.parent and _has_parent(site, noun.parent, views, name):
+        rows = _rows_of_parent(views, noun.parent, name)
+        _print_list(site, plural, rows, json, f"{EMPTY_LISTS.get(plural, plural)} for '{name}'")
     # `show TYPE list` lists all objects, unless one of them is named "list".
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
@@ -141,13 +142,14 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
     return [view for view in views if getattr(view, "address", "") and Span.of(view.address).covers(span)]
 
 
-def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
-    """Check whether `name` is an existing network or router.
+def _has_parent(site: Site, parent: str, views: Sequence[Any], name: str) -> bool:
+    """Check whether the parent exists. It may lack rows, as a router without NAT does in `show nat r1`."""
+    return bool(_rows_of_parent(views, parent, name) or _search(site, NOUNS[parent], name))
 
-    For example, `show nat r1` may find no NAT entries. This check tells whether the router r1 exists at all.
-    """
-    owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
-    return owner is not None and bool(_search(site, owner, name))
+
+def _rows_of_parent(views: Sequence[Any], parent: str, name: str) -> list[Any]:
+    parent_of = attrgetter(parent)
+    return [view for view in views if name in (parent_of(view), f"{view.topology}/{parent_of(view)}")]
 
 
 def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
@@ -232,15 +234,15 @@ def _search(site: Site, plural: str, name: str) -> list[Match]:
 
 
 def _read_if_available(site: Site, plural: str) -> Sequence[Any]:
-    """Return all objects of one type, ignoring expected failures to list hosts or VMs.
+    """Return all objects of one type, ignoring expected failures to list them.
 
-    A tenant is not allowed to list hosts, and a host without libvirt cannot list VMs. In these cases, the
-    result is empty.
+    A tenant is not allowed to list hosts or bridges, and a host without libvirt cannot list VMs. In these
+    cases, the result is empty.
     """
     try:
         return CATALOG[plural].read(site)
     except (UserError, Unreachable) as error:
-        if plural == "vms" or (plural == "hosts" and isinstance(error, UserError)):
+        if plural == "vms" or (plural in ("hosts", "bridges") and isinstance(error, UserError)):
             return ()
         raise
 

@@ -28,6 +28,7 @@ class Noun:
     - `cells` holds the functions that fill computed columns.
     - `names` returns an object's primary name, followed by its aliases.
     - `related` defines the extra tables in the detailed view, such as a router's routes.
+    - `parent` is a field, such as 'bridge'. The name of such an object selects the list of its rows.
     - `print_list` is a custom function that prints the list instead of the standard table.
     - `no_match` is a custom "not found" message, in which `{}` stands for the name.
     - `is_table` makes `show TYPE NAME` print all matching rows instead of a detailed view.
@@ -40,6 +41,7 @@ class Noun:
     cells: Mapping[str, Callable[[Any], object]] = field(default_factory=dict)
     names: Callable[[Any], Iterable[str]] = own_name
     related: Mapping[str, Relation] = field(default_factory=dict)
+    parent: str = ""
     print_list: Callable[[Sequence[Any]], None] | None = None
     no_match: str = ""
     is_table: bool = False
