@@ -45,6 +45,8 @@ class _Run:
     setting: HostSetting[Any, Any]
     inputs: SettingInputs | None = None
     attempt: Attempt = NO_ATTEMPT
+    logged: Mapping[Any, Problem] = field(default_factory=dict)
+    """The problems that need no further line in the log."""
     generations: Mapping[str, int] = field(default_factory=dict)
     """The generations of the topologies at the last attempt."""
     unremoved: Mapping[Any, _FailedRemoval] = field(default_factory=dict)
@@ -82,6 +84,7 @@ class SettingRunner(Watcher):
         self._lock = threading.Lock()
         self._scheduler = Worker("schedule the settings of the host", self._schedule)
         self._next_comparison = math.inf
+        self._is_in_pass = False
         self._awaited = set[_Run]()
         """The settings for which the sync status of some topology is waiting."""
         self._settled_generations: Mapping[str, int] = {}
@@ -180,7 +183,15 @@ class SettingRunner(Watcher):
         self._leaving = {*leftovers, *failures}
         return result
 
+    def begins(self) -> None:
+        with self._lock:
+            self._is_in_pass = True
+
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        with self._lock:
+            self._is_in_pass = False
+            for run in self._runs:
+                self._log_new_problems(run)
         if after.stale:
             return
         drifted = [run for run in self._runs if run.setting.may_have_drifted(before, after, pass_changes)]
@@ -246,7 +257,6 @@ class SettingRunner(Watcher):
                 LOG.exception("cannot update %s because of an internal error", setting.name)
             problem = Problem(setting.failure_status, f"cannot update {setting.name}: {error}")
             attempt = Attempt(wanted, dict.fromkeys(wanted or [_WHOLE_SETTING], problem))
-        _log_new_problems(before, attempt)
         has_new_attempt = attempt is not before
         now = time.monotonic()
         with self._lock:
@@ -259,6 +269,7 @@ class SettingRunner(Watcher):
                 run.unremoved = _find_unremoved(run, attempt)
                 run.generations = _generations(inputs)
                 run.attempt = attempt
+            self._log_new_problems(run)
             run.next_poll = now + poll_delay
             run.thread = None
             if inputs is not run.inputs or run.has_drifted:  # More work may have arrived meanwhile.
@@ -268,6 +279,24 @@ class SettingRunner(Watcher):
         if affects_status or _owned_problems(attempt, wanted) != _owned_problems(before, before.wanted):
             self._request_pass()
         self._scheduler.wake()
+
+    def _log_new_problems(self, run: _Run) -> None:
+        """Log the new problems of the last attempt, unless a pass is running. Hold the lock.
+
+        A pass may have deleted the datapath or the device of an item while the setting was working on it.
+        Only the inputs from the end of that pass show that the item is obsolete.
+        """
+        attempt = run.attempt
+        if self._is_in_pass or run.inputs is None or attempt.problems == run.logged:
+            return
+        logged = {problem.reason for problem in run.logged.values()}
+        obsolete = attempt.wanted.keys() - _desired(run.setting, run.inputs).keys()
+        run.logged = without_keys(attempt.problems, obsolete)
+        for key, (status, reason) in run.logged.items():
+            if status != "waiting" and reason not in logged:
+                logged.add(reason)
+                owner = attempt.wanted[key].owner if key in attempt.wanted else None
+                LOG.warning("%s", reason, extra={} if owner is None else about(owner))
 
 
 def _find_unremoved(run: _Run, attempt: Attempt) -> dict[Any, _FailedRemoval]:
@@ -352,15 +381,6 @@ def _owned_problems(attempt: Attempt, wanted: _Items) -> list[tuple[Owner, Probl
         if problem:
             problems.append((item.owner, problem))
     return problems
-
-
-def _log_new_problems(before: Attempt, attempt: Attempt) -> None:
-    logged = {problem.reason for problem in before.problems.values()}
-    for key, (status, reason) in attempt.problems.items():
-        if status != "waiting" and reason not in logged:
-            logged.add(reason)
-            owner = attempt.wanted[key].owner if key in attempt.wanted else None
-            LOG.warning("%s", reason, extra={} if owner is None else about(owner))
 
 
 def _with_problems(topology: str, outcome: Outcome, problems: Mapping[Owner, Problem]) -> Outcome:

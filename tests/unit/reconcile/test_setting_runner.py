@@ -152,6 +152,26 @@ def test_a_failure_is_reported_logged_once_and_retried(host_with, caplog, error)
     assert [record.levelname for record in caplog.records].count("WARNING") == 1
 
 
+@pytest.mark.parametrize("outlasts_pass", [False, True])
+@pytest.mark.parametrize("remaining", [{}, {"a": 1}])
+def test_a_failure_is_logged_unless_a_pass_has_deleted_its_item(host_with, caplog, outlasts_pass, remaining):
+    table = Table(a=1)
+    table.problems = {"a": Problem("in-sync", "no such datapath")}
+    table.may_apply.clear()
+    host = host_with(table)
+    host.reconcile()
+    until(lambda: table.differences, "the setting has started")
+    host.runner.begins()
+    if not outlasts_pass:
+        table.may_apply.set()
+        assert host.requested.wait(60)
+    table.wanted = remaining
+    host.reconcile()
+    table.may_apply.set()
+    host.runner.close()
+    assert caplog.text.count("no such datapath") == len(remaining)
+
+
 def test_an_edit_is_not_failed_by_the_failure_of_an_earlier_generation(host_with):
     table = Table(a=1)
     table.problems = {"a": Problem("failed", "refused")}
