@@ -71,9 +71,8 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
             try:
                 counts = self._sharing_of(datapath).update(owners)
             except _REFUSALS as error:
-                if self._mode != "off":
-                    tables = [table for table in difference if table[0] == datapath]
-                    problems |= dict.fromkeys(tables, _describe_refusal(datapath, error))
+                limited = [table for table, claims in difference.items() if claims and table[0] == datapath]
+                problems |= dict.fromkeys(limited, _describe_refusal(datapath, error))
                 continue
             self._working_datapaths.add(datapath)
             full |= {owners[zone].owner: count.most for zone, count in counts.items() if count.full}

@@ -151,6 +151,18 @@ def test_a_topology_does_not_wait_for_limits_that_a_single_tenant_does_not_need(
     }
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_refusal_is_a_problem_only_if_tenants_share_the_table(is_shared: bool) -> None:
+    def refuse(*_: str) -> str:
+        raise UserError("datapath not found")
+
+    limits = ConnectionLimits(refuse)
+    topology = with_second_tenant(lan()) if is_shared else lan()
+    inputs = inputs_with(Stored(topology, 1, {}, zones={"a:i": 1, "b:i": 2}), "netdev")
+    values = {table: item.value for table, item in limits.desired(inputs).items()}
+    assert bool(limits.apply(values, inputs)) == is_shared
+
+
 def test_a_full_zone_is_reported_once_with_two_datapaths(caplog: pytest.LogCaptureFixture) -> None:
     limits = ConnectionLimits(lambda *_: "")
     inputs = inputs_with(Stored(lan(), 1, {}, zones={"a:i": 1}), "netdev", "system")
