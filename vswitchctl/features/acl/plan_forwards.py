@@ -3,31 +3,44 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import cache, partial
+from contextlib import suppress
+from functools import cache
 
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Interface, PortGroup, Router, Topology
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.reachability.addresses import ROUTABLE, VERSIONS, subnets
+from vswitchctl.reachability.filters import Policy, Remote
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import services
+from vswitchctl.reachability.stations import declared_stations, mentioned_vms, stand_ins
+from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.queries.nat import inner_ends, split_port
+from vswitchctl.topology.queries.outside_peer import inside_networks
 from vswitchctl.topology.queries.vm_references import parse_reference
 
 
 def warn_about_forwards(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
+    with suppress(TooMuchWork):  # In doubt, a forward counts as open.
+        yield from _list_blocked_forwards(topology, stored)
+
+
+def _list_blocked_forwards(topology: Topology, stored: Stored | None) -> Iterator[WarningView]:
+    policy = cache(lambda: _create_policy(topology))
+    open_services = cache(lambda name, acls: _find_open_services(topology, policy(), name, acls))
     for name, router in topology.routers.items():
-        open_services = cache(partial(_find_open_services, topology, router))
         for forward in router.forwards:
             for text in forward.to:
                 target, port = split_port(topology, text)
                 ports = port or forward.port
                 wanted = services(forward.protocol, [ports])
                 users = _find_policy_users(topology, router, target, stored)
-                if not users or any(user.audit or wanted & open_services(user.acls) for user in users):
+                if not users or any(user.audit or not user.acls for user in users):
+                    continue
+                if any(wanted & open_services(name, user.acls) for user in users):
                     continue
                 yield WarningView(
                     code="forward-blocked",
@@ -57,19 +70,24 @@ def _find_policy_users(
     return [group for name, group in groups.items() if name in chosen or not chosen]
 
 
-def _find_open_services(topology: Topology, router: Router, acls: tuple[str, ...]) -> Ranges:
-    """Return the services that may be open to some outside client. In doubt, a service counts as open."""
-    rules = [rule for acl in acls for rule in topology.acls[acl] if rule.direction == "in"]
-    if not rules:
-        return services("any")
-    undecided = services("any")
-    opened = list[tuple[int, int]]()
-    for rule in rules:
-        peer = rule.peer
-        network = split_portgroup(peer.portgroup).network if peer.portgroup else peer.network
-        matched = services(rule.protocol, rule.ports)
-        if rule.action == "allow" and network not in router.networks:
-            opened += (matched & undecided).pairs()
-        elif peer.outside or not peer.named:
-            undecided -= matched
-    return Ranges.of(opened)
+def _create_policy(topology: Topology) -> Policy:
+    work = Work()
+    future_vms = stand_ins(topology, mentioned_vms(topology), work)
+    return Policy(topology, (*declared_stations(topology), *future_vms), work, topology.acls)
+
+
+def _find_open_services(topology: Topology, policy: Policy, router: str, acls: tuple[str, ...]) -> Ranges:
+    """Return the services that may be open to some client on the outside of a router."""
+    rules = policy.filter(acls, "in")
+    allowed = list[Ranges]()
+    for piece in rules.split(Remote(_client_addresses(topology, topology.routers[router]))):
+        allowed += [rules.verdicts(bits).allowed for bits in piece.variants]
+    return Ranges.union(allowed)
+
+
+def _client_addresses(topology: Topology, router: Router) -> Ranges:
+    inside = inside_networks(topology)
+    if router.outside in inside:  # Another router can bring clients from its own networks.
+        inside = list(router.networks)
+    closed = Ranges.union(subnets(topology.networks[name].subnets) for name in inside)
+    return (ROUTABLE & VERSIONS[4]) - closed

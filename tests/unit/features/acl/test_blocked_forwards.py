@@ -25,6 +25,9 @@ acls:
         (["in, action: reject, from: outside", "in, action: allow"], 2),
         (["in, action: deny, from: {cidr: 192.0.2.0/24}", "in, action: allow"], 0),
         (["in, action: allow, protocol: tcp, ports: 70-90, from: {cidr: 192.0.2.1}", "in, action: deny"], 0),
+        (["in, action: allow, from: {cidr: 10.1.0.0/25}"], 2),
+        (["in, action: allow, from: {interface: 'ns:eth0'}"], 2),
+        (["in, action: deny, from: {cidr: 0.0.0.0/0}", "in, action: allow"], 2),
         (["out, action: deny"], 0),
     ],
 )
@@ -33,3 +36,15 @@ def test_each_blocked_target_is_named(rules: list[str], warnings: int) -> None:
     assert len(list(warn_about_forwards(load_text(text).require(), None))) == warnings
     audited = load_text(text.replace("acls: a}", "acls: a, audit: true}")).require()
     assert not list(warn_about_forwards(audited, None))
+
+
+@pytest.mark.parametrize("peer", ["network: wan", "portgroup: wan/default", "interface: wan/vm2"])
+def test_a_future_vm_of_the_outside_network_is_a_client(peer: str) -> None:
+    wan = "wan: {subnets: 192.0.2.0/24, gateway: 192.0.2.1, libvirt: true, portgroups: {default: {}}}"
+    text = TOPOLOGY.replace("networks: {", f"networks: {{{wan}, ")
+    text = text.replace(
+        "through_host: true", "outside: wan, nat: 192.0.2.2, routes: [{to: default, via: 192.0.2.9}]"
+    )
+    text = text.replace("nodes:", "nodes:\n  up: {kind: uplink, interface: eth1, network: wan, bridge: br0}")
+    text += f"    - {{direction: in, action: allow, from: {{{peer}}}}}\n"
+    assert not list(warn_about_forwards(load_text(text).require(), None))
