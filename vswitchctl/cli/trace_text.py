@@ -42,7 +42,8 @@ def print_stages(view: TraceView) -> None:
         translations = "".join(f"; {stage.text}" for stage in view.back.stages if stage.kind == "nat")
         if view.back.note:  # The flows of a controller need not be symmetric.
             lines += [_line("reply", stage.text) for stage in view.back.stages if stage.kind == "switch"]
-        lines.append(_line("reply", f"the reply reaches {view.source}{translations}"))
+        sender = "the host" if view.from_host else view.source
+        lines.append(_line("reply", f"the reply reaches {sender}{translations}"))
     elif view.back is not None:
         title = "The reply may arrive:" if view.back.verdict == "unknown" else "The reply does not arrive:"
         lines += ["", title, *map(_stage_line, view.back.stages), *_path_lines(view.back)]

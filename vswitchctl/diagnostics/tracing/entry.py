@@ -32,6 +32,7 @@ class Sender:
     - `via` names the Linux bridge that the packet crosses first, if any.
     - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
     - `arrival_network` names the network in which the packet arrives, if known.
+    - `is_host` is true if the host itself sends the packet into the uplink of a router with `through_host`.
 
     `entity` and `arrival_network` are empty if the source is a VM or a namespace.
     """
@@ -43,6 +44,12 @@ class Sender:
     via: str = ""
     entity: str = ""
     arrival_network: str = ""
+    is_host: bool = False
+
+    @property
+    def name(self) -> str:
+        """Return what sentences call the sender."""
+        return "the host" if self.is_host else self.end
 
     @property
     def topology(self) -> Topology:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import IntEnum
 from ipaddress import ip_address, ip_network
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from vswitchctl.diagnostics.flows.packet_fields import parse_headers
 from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
@@ -26,7 +26,9 @@ MAX_TRIED_UPLINKS: Final = 64
 
 _NAME_THE_UPLINK: Final = "to choose the uplink, run: vswitchctl trace UPLINK TO --packet ip_src=ADDRESS"
 
-Trace = Callable[[TraceRequest], TraceView]
+
+class Trace(Protocol):
+    def __call__(self, request: TraceRequest, *, from_host: bool = False) -> TraceView: ...
 
 
 class _Progress(IntEnum):
@@ -72,7 +74,7 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
     if not address:
         inward = find_way_from_host(request, intent, host)
         if inward:
-            return Traced(inward, trace(inward))
+            return Traced(inward, trace(inward, from_host=True))
         raise UserError(
             "the destination is not an endpoint", "give one of the host's addresses as the source"
         )
@@ -92,7 +94,7 @@ def _trace_from_name(request: TraceRequest, trace: Trace, read: Callable[[], Int
         is_host = any(_is_port_of(host, stored, node) for stored, node in senders)
         inward = find_way_from_host(request, intent, host) if is_host else None
         if inward:
-            return Traced(inward, trace(inward))
+            return Traced(inward, trace(inward, from_host=True))
     return Traced(request, view)
 
 

@@ -123,9 +123,10 @@ class TraceService:
         self._read_all_topologies = whole
         self._health = health
 
-    def trace(self, request: TraceRequest) -> TraceView:
+    def trace(self, request: TraceRequest, *, from_host: bool = False) -> TraceView:
         """Return the path and the verdict for the requested packet and for its reply.
 
+        `from_host` means that the source is an uplink into which this host sends a packet of its own.
         Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
         """
         owners = wait_for_first_pass(self._loop).desired.cookies
@@ -149,7 +150,7 @@ class TraceService:
         hosts.read_faults(*named_ends)
         hosts.load_host_of(request.source)
         entry = find_entry(hosts.names, request.source, headers.pop("in_port", ""))
-        source = with_vlan_network(entry, headers)
+        source = replace(with_vlan_network(entry, headers), is_host=from_host)
         _check_source_mtu(source, request.size)
         request = with_forwarded_destination(request, headers, source, self._loop.host)
         address = resolve_destination(self._loop, hosts, source, request.to, request.version)
@@ -159,7 +160,8 @@ class TraceService:
         if address:
             name = (request.to or "").removesuffix(".")
             sentence = f"{name} resolves to {address}; {sentence}"
-        return view.model_copy(update={"topology": source.topology.name, "sentence": sentence})
+        update = {"topology": source.topology.name, "sentence": sentence, "from_host": from_host}
+        return view.model_copy(update=update)
 
     def _trace_from(self, hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> TraceView:
         """Trace a connection from a known sender, and compare it with those to a forward's other targets."""

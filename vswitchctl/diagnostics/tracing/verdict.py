@@ -97,7 +97,7 @@ class Judge(FlowOrigins):
             return Decision("unknown", sentence, walk.reached[uplink])
         if reached and not goal.end and _is_echo_reply(walk, walk.reached[min(reached)]):
             return Decision(
-                "answered", f"the switch itself replies to {source.end}", walk.reached[min(reached)]
+                "answered", f"the switch itself replies to {source.name}", walk.reached[min(reached)]
             )
         if reached:
             sentence = _describe_delivery(walk, source, reached, to, goal)
@@ -118,7 +118,7 @@ class Judge(FlowOrigins):
             step = walk.reached[receiver]
             expects_endpoint = goal.end
             if not expects_endpoint:
-                return Decision("answered", f"the switch itself replies to {source.end}", step)
+                return Decision("answered", f"the switch itself replies to {source.name}", step)
             return Decision(
                 "elsewhere", f"the packet returns to its source {source.end}, and does not reach {to}", step
             )
@@ -272,15 +272,15 @@ def _describe_delivery(walk: Walk, source: Sender, reached: Set[str], to: str, g
     """Say which receivers a delivered packet reaches."""
     virtual_ip = goal.floating
     if virtual_ip and walk.unresolved:  # The gateway does not know yet which endpoint has the virtual IP.
-        return f"{source.end} can reach {' or '.join(sorted(reached))}"
+        return f"{source.name} can reach {' or '.join(sorted(reached))}"
     if virtual_ip:
         return (
-            f"the packet from {describe_endpoint(source.end)} reaches "
+            f"the packet from {describe_endpoint(source.name)} reaches "
             f"endpoint {_format_endpoints(reached)}, and that endpoint "
             f"currently has virtual IP {virtual_ip}"
         )
     target = _format_endpoints(reached) if goal.anything else to
-    return f"{describe_endpoint(source.end)} reaches {target}"
+    return f"{describe_endpoint(source.name)} reaches {target}"
 
 
 def _mirror_sentence(port: str, bridge: str) -> str:

@@ -297,6 +297,7 @@ class TraceView(View):
 
     topology: str = Field("", description="The topology of the source.")
     source: str
+    from_host: bool = Field(False, description="True if the host sends the packet into the uplink `source`.")
     to: str
     sentence: str = Field(
         description="One sentence that summarizes the trace of the packet and of the reply."

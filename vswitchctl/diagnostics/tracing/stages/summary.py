@@ -98,8 +98,8 @@ def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 
 def _describe_source(context: Context) -> str:
     node = context.topology.nodes.get(context.source.end)
-    name = describe_endpoint(context.source.end)
-    if isinstance(node, Uplink):
+    name = describe_endpoint(context.source.name)
+    if isinstance(node, Uplink) and not context.source.is_host:
         return f"uplink {name}"
     if isinstance(node, LinuxBridge):
         return f"Linux bridge {name}"
