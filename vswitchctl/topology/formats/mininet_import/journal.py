@@ -48,10 +48,8 @@ class Journal:
         step = Step(node, text, action, call_sites.current_place(), self.started, process=process)
         step.is_by_mininet = call_sites.is_mininet_configuring()
         if action in COMMANDS and not step.is_by_mininet:
-            self.is_in_use |= self.started and not shell_text.only_configures(text)
             self.are_files_stale |= shell_text.may_change_files(text)
-        if action == Action.PAUSE:
-            self.is_in_use |= self.started
+        self.is_in_use |= step.uses_network
         if str(NO_PID) in text:
             step.doubt = "uses the ID of a process"
         if self._has_time_stamp(text):

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Final, Literal
 
+from vswitchctl.topology.formats.mininet_import import shell_text
+
 STATIC_ARP: Final = "arp -s "
 """Mininet adds a static ARP entry with this command."""
 
@@ -108,6 +110,15 @@ class Step:
     context: Context | None = None
     doubt: str = ""
     """Why the step cannot be repeated exactly, in words that continue "the script ..."."""
+
+    @property
+    def uses_network(self) -> bool:
+        """Check whether the script pauses or runs a program after it has started its network."""
+        if not self.is_after_start or self.is_by_mininet:
+            return False
+        if self.action in COMMANDS:
+            return not shell_text.only_configures(self.text)
+        return self.action == Action.PAUSE
 
 
 @dataclass

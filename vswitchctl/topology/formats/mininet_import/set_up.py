@@ -120,9 +120,7 @@ class SetUp:
 
     def _keep(self, step: Step) -> None:
         self.remaining.append(step)
-        if step.is_after_start and not step.is_by_mininet:
-            runs_program = step.action in COMMANDS and not shell_text.only_configures(step.text)
-            self._is_in_use |= runs_program or step.action == Action.PAUSE
+        self._is_in_use |= step.uses_network
 
     def _is_failure(self, index: int) -> bool:
         """Check whether a command takes a link away, and not only for the time that it is configured."""
