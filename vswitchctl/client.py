@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from vswitchctl.api_client.client import Client as ApiClient
-from vswitchctl.api_client.client import quote_name
+from vswitchctl.api_client.client import hold_path
 from vswitchctl.api_client.local_namespace import find_namespace
 from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.api_client.remote import Remote
@@ -212,12 +212,12 @@ class Client:
 
         Unless `allow_split` is true, the daemon refuses if a network has no other path.
         """
-        path = _hold_path(topology, a, b)
+        path = hold_path(topology, a, b)
         return self._api.one("PUT", path, LinkHoldView, number=number, allow_split=allow_split)
 
     def link_up(self, topology: str, a: str, b: str, *, number: int = 1) -> None:
         """End the hold of a link."""
-        self._api.send("DELETE", _hold_path(topology, a, b), query={"number": number})
+        self._api.send("DELETE", hold_path(topology, a, b), query={"number": number})
 
     def flows(self, **filters: Any) -> tuple[FlowView, ...]:
         """Return flows with their counters. The filters are the parameters of GET /flows.
@@ -311,10 +311,6 @@ def _app_arguments(app: Path | str, topology: Topology) -> list[str]:
         )
     words = shlex.split(app) if isinstance(app, str) else [str(app)]
     return [f"--listen={addresses.pop()}", *words]
-
-
-def _hold_path(topology: str, a: str, b: str) -> str:
-    return f"/links/{quote_name(topology)}/{quote_name(a)}/{quote_name(b)}/hold"
 
 
 def _load(source: Source) -> Document:

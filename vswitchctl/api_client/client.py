@@ -52,6 +52,11 @@ def quote_name(name: str) -> str:
     return quote(name, safe="")
 
 
+def hold_path(topology: str, bridge: str, peer: str) -> str:
+    """Return the route that holds the link between two bridges down."""
+    return f"/links/{quote_name(topology)}/{quote_name(bridge)}/{quote_name(peer)}/hold"
+
+
 class Client(Transport):
     """A client for the daemon's REST API, with methods for common and multi-step requests.
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from vswitchctl.api_client.client import quote_name
+from vswitchctl.api_client.client import hold_path
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, YesOption
 from vswitchctl.cli.common.list_command import add_list_command
@@ -61,7 +61,7 @@ def down(
     from vswitchctl.model.views.links import LinkHoldView
 
     with context.client(ctx) as client:
-        path = _hold_path(topology or only_topology(client), bridge, peer)
+        path = hold_path(topology or only_topology(client), bridge, peer)
         view = client.one("GET", path, LinkHoldView, number=number)
         if view.splits and not view.held:
             warning_line(
@@ -92,7 +92,7 @@ def up(
     from vswitchctl.model.views.links import LinkHoldView
 
     with context.client(ctx) as client:
-        path = _hold_path(topology or only_topology(client), bridge, peer)
+        path = hold_path(topology or only_topology(client), bridge, peer)
         before = client.one("GET", path, LinkHoldView, number=number)
         client.send("DELETE", path, query={"number": number})
     if json:
@@ -104,7 +104,3 @@ def up(
             else "was not held down. If it was flapping, its wait has ended"
         )
         print_text(f"Link {before.name} of topology {before.topology} {state}.")
-
-
-def _hold_path(topology: str, bridge: str, peer: str) -> str:
-    return f"/links/{quote_name(topology)}/{quote_name(bridge)}/{quote_name(peer)}/hold"

@@ -21,7 +21,7 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.host_protection import DeviceProtection
-from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored, topologies_on
 from vswitchctl.model.state.link_verdicts import LinkVerdicts
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
@@ -403,7 +403,7 @@ class Loop:
             with suppress(RetryableError):  # If releasing the uplinks fails, the next pass tries again.
                 self.state.release_uplinks()
             raise
-        intent = {name: stored for name, stored in full_intent.items() if stored.concerns(self.host)}
+        intent = topologies_on(self.host, full_intent)
         edited = self._edited_topologies(intent)
         for name in edited:
             self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
