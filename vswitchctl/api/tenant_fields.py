@@ -70,7 +70,9 @@ VISIBLE: Final[dict[type, str]] = {
     ),
     migrations.StepView: "phase step at_ms took_ms clock",
     objects.AclView: "rules",
-    objects.AddressView: "topology network number subnet address kind holder entity mac host dhcp source",
+    objects.AddressView: (
+        "topology network number subnet address kind node_kind holder entity mac host dhcp source"
+    ),
     objects.InterfaceView: (
         "node kind domain tenant network host linked_to mac addresses portgroup port_security acls audit qos "
         "status"

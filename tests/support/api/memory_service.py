@@ -94,6 +94,7 @@ KINDS = {
     "bridge": "bridge",
     "linux-bridge": "linux-bridge",
     "namespace": "namespace",
+    "host-port": "port",
     "lan": "port",
     "uplink": "port",
     "vm": "port",

@@ -268,3 +268,19 @@ def test_a_bridge_stands_for_its_ports(cli: CommandLine) -> None:
     for name in ("br0", "t/br0"):
         ports = json.loads(cli.run("show", "ports", name, "--json").out)
         assert [port["bridge"] for port in ports] == ["br0"]
+
+
+def test_the_address_of_a_host_port_is_listed_under_that_kind(cli: CommandLine) -> None:
+    text = """
+name: t
+networks: {a: {subnets: 10.1.0.0/24, dhcp: true}}
+nodes:
+  br0: {kind: bridge}
+  host: {kind: host-port, bridge: br0, interfaces: {host0: {network: a, ip: 10.1.0.9/24}}}
+"""
+    applied = cli.run("apply", "--yes", cli.write("t.yaml", text))
+    assert applied.code == 0, applied.err
+    for noun in ("leases", "addresses"):
+        assert "host-port" in cli.run("show", noun, "a").out
+    (lease,) = json.loads(cli.run("show", "leases", "a", "--json").out)
+    assert (lease["kind"], lease["node_kind"]) == ("namespace", "host-port")

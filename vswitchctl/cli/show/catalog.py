@@ -60,6 +60,10 @@ def _host_role(host: Any) -> list[str]:
     return [role for role, applies in roles.items() if applies]
 
 
+def _holder_kind(address: Any) -> object:
+    return address.node_kind or address.kind
+
+
 def _node_of(entity: str) -> str:
     """Extract the node name, such as 'web1', from a path such as 'interfaces/web1:eth0' or 'nodes/web1'."""
     return split_entity(entity).node
@@ -380,6 +384,7 @@ CATALOG: Final[dict[str, Noun]] = {
         _read_addresses,
         _ADDRESS_COLUMNS,
         optional=("mac", "host", "lease"),
+        cells={"kind": _holder_kind},
         names=_address_names,
         parent="network",
         no_match=(
@@ -391,7 +396,7 @@ CATALOG: Final[dict[str, Noun]] = {
         "DHCP lease",
         lambda site: [address for address in _read_addresses(site) if address.dhcp],
         _ADDRESS_COLUMNS,
-        cells={"lease": lambda address: address.lease or "static"},
+        cells={"kind": _holder_kind, "lease": lambda address: address.lease or "static"},
         names=_address_names,
         parent="network",
         no_match="no DHCP lease matches the network, IP address or endpoint '{}'",

@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import AllowedPair, Topology, Vm
+from vswitchctl.model.topology import AllowedPair, Topology
 from vswitchctl.model.views.objects import AddressView, HolderKind, NatView, RouteView, SubnetView
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools
 from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
@@ -40,6 +40,7 @@ class _AddressUse(NamedTuple):
     mac: str = ""
     host: str = ""
     dhcp: bool = False
+    node_kind: str = ""
     source: str | None = None
 
 
@@ -217,7 +218,8 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         node = split_end(end).node
         network = interface.network
         entity = Section.INTERFACES.id(end)
-        kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
+        node_kind = topology.nodes[node].kind
+        kind: HolderKind = "vm" if node_kind == "vm" else "namespace"
         mac = topology.endpoint_mac(end)
         host = hosts.get(node, "")
         addresses = list(interface.bare_ips)
@@ -227,7 +229,17 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
             assigned.add((network, address))
-            yield _AddressUse(network, address, kind, entity, holder=end, mac=mac, host=host, dhcp=is_offered)
+            yield _AddressUse(
+                network,
+                address,
+                kind,
+                entity,
+                holder=end,
+                mac=mac,
+                host=host,
+                dhcp=is_offered,
+                node_kind=node_kind,
+            )
         for address in _single_addresses(interface.allowed):
             yield _AddressUse(network, address, "allowed", entity, holder=end, host=host)
     yield from _unconnected_nic_addresses(stored, assigned)

@@ -232,6 +232,10 @@ class AddressView(View):
     )
     address: str = Field(description="One IP address, or a range written as 'FIRST-LAST'.")
     kind: HolderKind
+    node_kind: str = Field(
+        "",
+        description="The exact kind of an endpoint. `kind` also calls a host port or a TUN node 'namespace'.",
+    )
     holder: str = Field("", description="The interface, router or port group that has the address.")
     entity: str
     mac: str = ""

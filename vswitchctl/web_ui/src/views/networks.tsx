@@ -108,7 +108,7 @@ const SUBNET_COLUMNS: Column<Schemas["SubnetView"]>[] = [
 const ADDRESS_COLUMNS: Column<Schemas["AddressView"]>[] = [
   { title: "Address", value: (row) => row.address, width: 1.8 },
   networkColumn,
-  { title: "Use", value: (row) => row.kind },
+  { title: "Use", value: (row) => row.node_kind || row.kind },
   {
     title: "Holder",
     value: (row) => row.holder,
