@@ -6,7 +6,8 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
@@ -36,12 +37,13 @@ class Failed(Exception):
 
 @contextmanager
 def inside(namespace: str) -> Iterator[None]:
-    netns.pushns()
-    try:
+    """Move only the calling thread into a namespace."""
+    with Path("/proc/thread-self/ns/net").open() as original:
         netns.setns(namespace, flags=0, fork=False)  # The default flags would create a missing namespace.
-        yield
-    finally:
-        netns.popns()
+        try:
+            yield
+        finally:
+            netns.setns(original.fileno(), flags=0, fork=False)
 
 
 def serve(name: str) -> None:
@@ -124,8 +126,11 @@ def measure_mbit(tenant: str, warm_up: float, seconds: float) -> float:
 
 
 def check_rate() -> str:
-    limited = measure_mbit("red", warm_up=1, seconds=3)
-    free = measure_mbit("blue", warm_up=0, seconds=0.5)
+    with ThreadPoolExecutor() as pool:
+        during_warm_up = pool.submit(measure_mbit, "blue", warm_up=0, seconds=0.5)
+        # The warm-up uses up the burst, which is 0.25 seconds of traffic.
+        limited = measure_mbit("red", warm_up=0.5, seconds=2.5)
+    free = during_warm_up.result()
     result = (
         f"red-{SERVER} sends {limited:.1f} Mbit/s (limit: {LIMIT_MBIT}), blue-{SERVER} {free:.0f} (no limit)"
     )
@@ -157,31 +162,37 @@ def check_dns() -> str:
     return f"red-{SERVER}.red-web.internal resolves to the leased address {ADDRESS}"
 
 
+def run_together(checks: dict[str, Callable[[], str]]) -> int:
+    """Print the results of some checks in their order, and return the number of failures."""
+    failures = 0
+    with ThreadPoolExecutor() as pool:
+        running = {title: pool.submit(check) for title, check in checks.items()}
+        for title, check in running.items():
+            try:
+                print(f"  ok      {title:18}{check.result()}", flush=True)
+            except (Failed, OSError, httpx.HTTPError) as error:
+                print(f"  FAILED  {title:18}{error}", flush=True)
+                failures += 1
+    return failures
+
+
 def main() -> None:
     print(f"\n  {'ENDPOINT':14}{'NETWORK':11}ADDRESS")
     for row in ask_api(f"/api/v1/addresses?topology={TOPOLOGY}"):
         if row["entity"].startswith("interfaces/"):
             print(f"  {row['holder'].partition(':')[0]:14}{row['network']:11}{row['address']}")
     print()
-    checks = {
-        "Connectivity": check_connectivity,
-        "Tenant isolation": check_isolation,
-        "ACL": check_acl,
-        "Rate limit": check_rate,
-        "Flow query": check_flows,
-    }
+    # The checks of a round run at the same time. The download needs a later round, because the full rate
+    # limit would drop the packets of the other checks.
+    first = {"Connectivity": check_connectivity, "Tenant isolation": check_isolation, "ACL": check_acl}
+    second = {"Rate limit": check_rate, "Flow query": check_flows}
     if WITH_VMS:
-        checks["DHCP and DNS"] = check_dns
+        first["DHCP and DNS"] = check_dns
     else:
         for tenant in TENANTS:
             serve(f"{tenant}-{SERVER}")
-    failures = 0
-    for title, check in checks.items():
-        try:
-            print(f"  ok      {title:18}{check()}", flush=True)
-        except (Failed, OSError, httpx.HTTPError) as error:
-            print(f"  FAILED  {title:18}{error}", flush=True)
-            failures += 1
+    checks = first | second
+    failures = run_together(first) + run_together(second)
     if failures:
         sys.exit(f"\n{failures} of {len(checks)} checks failed. Run: {sys.prefix}/bin/vswitchctl status")
     print(f"\nAll {len(checks)} checks passed.")
