@@ -108,6 +108,12 @@ def trace(stack: Stack, **request: object) -> dict:
         return http.post("/trace", json={"source": "h0", "to": "h1", **request}).raise_for_status().json()
 
 
+def ask_switch(stack: Stack, packet: str) -> str:
+    command = {"command": "ofproto/trace", "arguments": ["s0", packet]}
+    with stack.http() as http:
+        return http.post("/trace/switch", json={"commands": [command]}).text
+
+
 @pytest.mark.both_datapaths
 @pytest.mark.parametrize(("version", "own"), [("OpenFlow10", (8, 9)), ("OpenFlow13", (10, 11, 0))])
 def test_a_flow_names_its_line(stack: Stack, tmp_path: Path, version: str, own: tuple[int, ...]) -> None:
@@ -191,6 +197,14 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     stack.ofctl("add-flow", "s0", "icmp,actions=write_actions(output:2),goto_table:1")
     stack.ofctl("add-flow", "s0", "table=1,icmp,icmp_type=8,actions=ct(table=2)")
     assert "can make Open vSwitch abort" in stack.call("trace", "h0", "h1").stderr
+    assert "write_actions with ct" in ask_switch(stack, "icmp,icmp_type=8,in_port=1")
+    stack.ofctl("add-group", "s0", "group_id=91,type=select,bucket=output:2")
+    stack.ofctl("add-flow", "s0", "table=1,icmp,icmp_type=8,actions=group:91")
+    stack.ofctl("add-flow", "s0", "table=1,icmp,icmp_type=0,actions=output:1")
+    assert trace(stack)["delivered"]
+    assert "write_actions with a select group" in ask_switch(stack, "icmp,icmp_type=8,in_port=1")
+    stack.ofctl("mod-group", "s0", "group_id=91,type=indirect,bucket=ct(table=2)")
+    assert "write_actions with ct" in stack.call("trace", "h0", "h1").stderr
     stack.ofctl("add-flow", "s0", "icmp,actions=drop")
     with subprocess.Popen(["ip", "netns", "exec", "h0", "ping", "-qi0.1", "-w30", "10.0.0.2"]) as ping:
         assert "in table 0 of bridge s0" in stack.call("trace", "--live", "h0", "--count", "1").stdout

@@ -31,6 +31,7 @@ from vswitchctl.diagnostics.telemetry.collector import Collector
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.rates import CounterService
 from vswitchctl.diagnostics.tracing.dns_names import look_up_here
+from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.traffic.views import TrafficService
@@ -131,7 +132,7 @@ class Host:
         self.is_granted = local_store.is_granted
         self.recovery = Recovery(settings(), store, loop, peers)
         self.switch_stats = SwitchStatsService(self.flows.names, loop)
-        self.appctl = appctl
+        self.guarded_switch = partial(GuardedSwitch, loop, appctl)
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)
         self.local_acl_counters = AclCounterService(local_store.read, loop)

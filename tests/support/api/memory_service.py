@@ -237,7 +237,7 @@ class MemoryService(DeclaredService):
         )
         self.history_service = HistoryService(MemoryStore(self))  # type: ignore[arg-type]
         self.acl_log = Capability(lines=self._lines, journal=self.journal)
-        self.appctl = Capability(many=lambda commands: ["Flow: ..." for _ in commands])
+        self.guarded_switch = lambda: Capability(many=lambda commands: ["Flow: ..." for _ in commands])
         self.collector = Capability(collect=lambda: self.metrics)
         self.counters = Capability(top=noted(self.tops, lambda *_: self.top_views))
         self.flows = Capability(flows=noted(self.queries, self._flows))

@@ -78,7 +78,7 @@ async def switch(asked: SwitchCommands, host: HostDep, waiting: WaitingDep) -> S
 
     Another host sends this request when the path of a traced packet continues on this host.
     """
-    return await in_thread(waiting, lambda: run_switch_commands(host.appctl, asked))
+    return await in_thread(waiting, lambda: run_switch_commands(host.guarded_switch(), asked))
 
 
 @router.post("/lookup", operation_id="look_up_name")

@@ -86,7 +86,6 @@ class Hosts:
         self._down_ports: dict[str, set[int]] = {}
         self._datapath_ports: dict[str, Ports] = {}
         self._app_lines: dict[TraceStep, tuple[str, ...]] = {}
-        self._safe_bridges = set[str]()
         self._lock = Lock()
         self._loaded_hosts: set[tuple[str, str]] = set()
         self._remote_host_by_bridge: dict[str, str] = {}
@@ -108,8 +107,6 @@ class Hosts:
 
         Raise UserError if the command is rejected, and Unreachable if the host does not reply.
         """
-        if bridge in self.names.controlled and command[0] == "ofproto/trace":
-            self._refuse_fatal_flows(bridge)
         host = self._remote_host_by_bridge.get(bridge)
         if host is None:
             self.faults.require_running(self.names.host)
@@ -118,27 +115,6 @@ class Hosts:
         if isinstance(answer, UserError):
             raise answer
         return answer
-
-    def _refuse_fatal_flows(self, bridge: str) -> None:
-        """Raise UserError if a trace could fail the assertion in recirc_alloc_id__ (ofproto-dpif-rid.c).
-
-        A select group is safe, because a traced packet brings its hash and so is not recirculated.
-        """
-        if bridge in self._safe_bridges:
-            return
-        actions = ",".join(flow.actions for flow in self._read_flows(bridge))
-        if "write_actions(" in actions and ("ct(" in actions or "pop_mpls" in actions):
-            raise UserError(
-                f"cannot trace through bridge {bridge}, because its flows combine write_actions with ct or "
-                "pop_mpls, which can make Open vSwitch abort",
-                "apply the actions instead of writing them to the action set",
-            )
-        self._safe_bridges.add(bridge)
-
-    def _read_flows(self, bridge: str) -> Iterable[FlowView]:
-        if host := self.host_of(bridge):
-            return self._request_views(host, "/flows", FlowView, query=(("bridge", bridge),))
-        return self._flows(FlowQuery(bridge)) if self._flows else ()
 
     def datapath_ports(self, bridge: str) -> dict[int, int]:
         """Map the datapath ports of a controller's bridge to OpenFlow ports, if a trace may enter it."""

@@ -50,6 +50,7 @@ from vswitchctl.diagnostics.tracing.first_hop import (
     next_mac,
 )
 from vswitchctl.diagnostics.tracing.forwarders import find_forwarding_end, judge_at_forwarder
+from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
 from vswitchctl.diagnostics.tracing.nat_targets import describe_other_targets, find_traced_target
@@ -61,7 +62,7 @@ from vswitchctl.diagnostics.tracing.packet import (
     reply_destination_mac,
     with_vlan_network,
 )
-from vswitchctl.diagnostics.tracing.path import Appctl, TraceCutOff, Walker, reply_states, run_trace
+from vswitchctl.diagnostics.tracing.path import TraceCutOff, Walker, reply_states, run_trace
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.hops import with_hops
@@ -69,6 +70,7 @@ from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.stages.summary import build_stages
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Exit, Walk
+from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.entity_id import Section
@@ -106,7 +108,7 @@ class TraceService:
         self,
         flows: FlowService,
         loop: LoopHandle,
-        appctl: Appctl,
+        appctl: Unixctl,
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
         health: ReadHealth = lambda _: (),
@@ -138,7 +140,7 @@ class TraceService:
         hosts = Hosts(
             self._flows.names(),
             owners,
-            self._appctl,
+            GuardedSwitch(self._loop, self._appctl).run,
             self._peers,
             self._read_all_topologies,
             faults,

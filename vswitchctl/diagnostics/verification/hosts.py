@@ -11,6 +11,7 @@ from functools import partial
 from vswitchctl.cluster.daemons.peers import MAX_CONCURRENT_REQUESTS
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
+from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
@@ -23,12 +24,12 @@ from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchComm
 from vswitchctl.runtime.differences import without_keys
 
 
-def run_switch_commands(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
+def run_switch_commands(switch: GuardedSwitch, asked: SwitchCommands) -> SwitchAnswers:
     """Run trace commands on behalf of another host, and return the output or the error of each command.
 
     Raise Unreachable if the local ovs-vswitchd does not reply.
     """
-    answers = commands.many([(command.command, *command.arguments) for command in asked.commands])
+    answers = switch.many([(command.command, *command.arguments) for command in asked.commands])
     return SwitchAnswers(
         answers=tuple(
             SwitchAnswer(refused=answer.message)
