@@ -17,7 +17,7 @@ from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of
 from tests.support.scenarios.random_flows import mac, topology
 from tests.support.scenarios.ryu_apps import controller, until_listening
-from tests.support.traffic.pings import until_pinged
+from tests.support.traffic.pings import ping, until_pinged
 from tests.support.waiting import until
 from vswitchctl.diagnostics.flows.app_lines import MAX_DELAY
 
@@ -217,3 +217,42 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     until(
         lambda: not trace(stack)["delivered"], "a port that the controller has set down loses the packet", 10
     )
+
+
+def test_a_trace_follows_the_reply_through_a_proxy(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path)
+    stack.ofctl("add-flow", "s1", "actions=FLOOD")
+    inward = f"mod_nw_src:10.0.0.9,mod_dl_src:{mac(8)},mod_dl_dst:{mac(1)},2"
+    outward = f"mod_nw_dst:10.0.0.1,mod_dl_dst:{mac(0)},1"
+    stack.ofctl("add-flow", "s0", f"ip,in_port=1,dl_dst={mac(8)},actions={inward}")
+    stack.ofctl("add-flow", "s0", f"ip,in_port=2,dl_dst={mac(8)},actions={outward}")
+    run("ip", "-n", "h0", "neigh", "replace", "10.0.0.2", "lladdr", mac(8), "dev", "eth0")
+    run("ip", "-n", "h1", "neigh", "replace", "10.0.0.9", "lladdr", mac(8), "dev", "eth0")
+    until_pinged("h0", "10.0.0.2", "the proxy passes both directions")
+    assert trace(stack)["delivered"]
+
+    run("ip", "-n", "h1", "neigh", "replace", "10.0.0.9", "lladdr", mac(7), "dev", "eth0")
+    assert " 0 received" in ping("h0", "10.0.0.2", "-W1")
+    assert not trace(stack)["delivered"]
+
+
+@pytest.mark.parametrize("is_managed", [False, True])
+def test_no_reply_returns_to_a_sender_with_the_address_of_another(
+    stack: Stack, tmp_path: Path, is_managed: bool
+) -> None:
+    document = topology(nx.path_graph(3), f"unix:{tmp_path}/none.sock")
+    bridges = ("s0", "s1", "s2")
+    if is_managed:
+        document["nodes"] |= {bridge: {"kind": "bridge"} for bridge in bridges}
+        document["nodes"]["h0"]["interfaces"]["eth0"]["port_security"] = False
+    (tmp_path / "sdn.yaml").write_text(yaml.safe_dump(document))
+    stack.apply(tmp_path / "sdn.yaml")
+    if not is_managed:
+        for bridge in bridges:
+            stack.ofctl("add-flow", bridge, "actions=FLOOD")
+
+    own = trace(stack, packet="ip_src=10.0.0.2")
+    assert not own["delivered"]
+    third = trace(stack, packet="ip_src=10.0.0.3")
+    assert not third["delivered"]
+    assert "h2:eth0" in third["back"]["reached"]

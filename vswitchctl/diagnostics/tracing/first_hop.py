@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.drivers.netlink.neighbours import read_neighbour
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.nodes import has_controller
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.assigned_addresses import list_vacant
-from vswitchctl.topology.queries.controllers import controlled_ends
 from vswitchctl.topology.queries.dhcp import addresses_of_service, link_local_address
 from vswitchctl.topology.queries.dns_records import name_scopes
 from vswitchctl.topology.queries.endpoint_routes import find_route
@@ -117,16 +116,51 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     """Return the MAC address that ARP or neighbour discovery finds for an address on the sender's link."""
     topology = source.topology
     network = source.network
+    if cached := _read_cached_mac(source, address):
+        return cached
     if _is_router_address(source, address):
         return topology.gateway_mac(network)
     if to is not None:
         return to.mac
     if address in addresses_of_service(topology, network):
         return topology.service_mac(network)
-    for end, interface in topology.endpoints().items():
-        if interface.network == network and address in interface.bare_ips:
-            return topology.endpoint_mac(end)
+    if end := _find_declaring_end(source, address):
+        return topology.endpoint_mac(end)
     return _undeclared_neighbour_mac(source, address)
+
+
+def _read_cached_mac(source: Sender, address: str) -> str | None:
+    """Return the MAC address that the sender has learned, '' if it has none, or None if it is not asked.
+
+    Only a sender on a controller's bridge is asked, because an app may answer ARP for any address.
+    """
+    if not has_controller(source.topology.nodes.get(source.bridge)):
+        return None
+    node, device = split_end(source.end)
+    try:
+        return run_in_namespace(node, lambda: read_neighbour(device, source.mac, address))
+    except OSError:  # The sender is a VM, or is on another host.
+        return None
+
+
+def _find_declaring_end(source: Sender, address: str) -> str:
+    """Return the endpoint that has an address in the sender's network, or ''."""
+    for end, interface in source.topology.endpoints().items():
+        if interface.network == source.network and address in interface.bare_ips:
+            return end
+    return ""
+
+
+def find_impersonated_end(sender: Sender, receiver: Sender, address: str) -> str:
+    """Return the other endpoint in the receiver's network that owns a packet's source address, or ''."""
+    if not address:
+        return ""
+    parsed = ip_address(address)
+    if str(parsed) in sender.addresses(parsed.version):
+        return ""
+    if sender.end in possible_holders(receiver.topology, receiver.network, address):
+        return ""
+    return _find_declaring_end(receiver, str(parsed))
 
 
 def _is_router_address(source: Sender, address: str) -> bool:
@@ -139,7 +173,7 @@ def _is_router_address(source: Sender, address: str) -> bool:
 
 
 def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
-    """Return the learned MAC address, or a placeholder, for an undeclared device in the sender's subnet.
+    """Return a placeholder MAC address for an undeclared device in the sender's subnet.
 
     Raise UserError if the address is a virtual IP, or if the network cannot contain undeclared devices.
     """
@@ -153,12 +187,8 @@ def _undeclared_neighbour_mac(source: Sender, address: str) -> str:
             ),
         )
     remedy = "specify the destination MAC address with --packet dl_dst=MAC"
-    if source.end in controlled_ends(source.topology):  # An app may act as a router or a load balancer.
-        node, device = split_end(source.end)
-        with suppress(OSError):  # The sender is a VM, or is on another host.
-            if learned := run_in_namespace(node, lambda: read_neighbour(device, source.mac, address)):
-                return learned
-            remedy = f"if your app answers ARP for it, ping first, or {remedy}"
+    if _read_cached_mac(source, address) is not None:
+        remedy = f"if your app answers ARP for it, ping first, or {remedy}"
     if not exits_to_undeclared(source):
         reason = f"no declared endpoint in network {source.network} has the address {address}"
         absent = describe_absent_holder(source, address)

@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.first_hop import (
     BROADCAST,
     NO_ROUTE_MAC,
+    find_impersonated_end,
     is_link_local,
     is_on_link,
     next_mac,
@@ -175,7 +176,8 @@ def reply_destination_mac(replier: Sender, address: str, requester: Sender, requ
     `requester` has sent the packet `request`, and `replier` sends the reply to the IP address `address`.
     """
     if requester.is_endpoint:
-        return next_mac(replier, address, to=requester)
+        is_forged = bool(find_impersonated_end(requester, replier, address))
+        return next_mac(replier, address, to=None if is_forged else requester)
     if not is_on_link(replier, address):
         return next_mac(replier, address, to=None)
     # Within one subnet, a reply goes directly to the MAC address that sent the request.
