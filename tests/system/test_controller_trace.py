@@ -235,6 +235,12 @@ def test_a_trace_follows_the_reply_through_a_proxy(stack: Stack, tmp_path: Path)
     assert " 0 received" in ping("h0", "10.0.0.2", "-W1")
     assert not trace(stack)["delivered"]
 
+    run("ip", "-n", "h1", "neigh", "delete", "10.0.0.9", "dev", "eth0")
+    assert f"dl_dst={mac(8)}" in trace(stack)["back"]["packet"]
+
+    stack.ofctl("add-flow", "s0", f"priority=40000,ip,actions=mod_nw_src:10.0.0.2,mod_dl_dst:{mac(1)},2")
+    assert "from its own address 10.0.0.2" in trace(stack)["forth"]["sentence"]
+
 
 @pytest.mark.parametrize("is_managed", [False, True])
 def test_no_reply_returns_to_a_sender_with_the_address_of_another(
@@ -253,6 +259,7 @@ def test_no_reply_returns_to_a_sender_with_the_address_of_another(
 
     own = trace(stack, packet="ip_src=10.0.0.2")
     assert not own["delivered"]
+    assert own["sentence"] == "h1:eth0 gets the packet from its own address 10.0.0.2, and so discards it"
     third = trace(stack, packet="ip_src=10.0.0.3")
     assert not third["delivered"]
     assert "h2:eth0" in third["back"]["reached"]

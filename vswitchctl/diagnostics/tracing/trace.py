@@ -46,6 +46,7 @@ from vswitchctl.diagnostics.tracing.first_hop import (
     UNDECLARED_HOST_MAC,
     describe_absent_holder,
     exits_to_undeclared,
+    find_impersonated_end,
     group_mac,
     next_mac,
 )
@@ -216,6 +217,8 @@ class TraceService:
             # The request did not identify the receiver, so take it from the trace.
             receiver = _find_receiver(hosts.names, source, walk, receiver)
         forth = check_way_in(forth, packet, source, hosts.names.intent, self._loop.host)
+        if forth.verdict == "delivered" and receiver is not None:
+            forth = _check_source_address(forth, packet, source, receiver, walk)
         if forth.verdict != "delivered" or receiver is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
             view = TraceView(
@@ -266,6 +269,26 @@ def _unicast_goal(
     return _ANY_RECEIVER if requested is None else _build_goal(source, receiver)
 
 
+def _check_source_address(forth: Way, packet: Packet, source: Sender, receiver: Sender, walk: Walk) -> Way:
+    """Stop a delivered packet that has the receiver's own address as its source.
+
+    Linux discards it in IPv4 (fib_validate_source in net/ipv4/fib_frontend.c), and replies to itself in IPv6.
+    """
+    arrived = Packet(walk.arrived.get(receiver.via or receiver.end, packet.fields))
+    address, _ = arrived.addresses
+    if find_impersonated_end(source, receiver, address) != receiver.end:
+        return forth
+    outcome = "discards it" if arrived.ip_version == 4 else "can reply only to itself"
+    sentence = f"{receiver.end} gets the packet from its own address {address}, and so {outcome}"
+    return _refused_by_receiver(forth, sentence)
+
+
+def _refused_by_receiver(forth: Way, sentence: str) -> Way:
+    refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
+    stages = (*forth.stages[:-1], refusal)
+    return forth.model_copy(update={"verdict": "dropped", "sentence": sentence, "stages": stages})
+
+
 def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
     is_delivered = reply.verdict == "delivered"
     outcome = "the reply comes back" if is_delivered else f"the reply does not come back: {reply.sentence}"
@@ -293,9 +316,7 @@ def _trace_service_reply(
     sentence = service.explain_refusal(source.network, packet.fields)
     served = not sentence  # The explanation is empty if the service accepts the packet.
     if not served:
-        refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
-        stages = (*forth.stages[:-1], refusal)
-        forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence, "stages": stages})
+        forth = _refused_by_receiver(forth, sentence)
     if not served or not packet.has_answer:
         return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
     end = service.endpoint(source.network)
@@ -400,8 +421,11 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
         packet = replace(packet, fields=packet.fields | only_keys(arrived, ADDRESS_FIELDS))
     is_controlled = to.bridge in hosts.names.controlled
     client_address, _ = packet.addresses
+    sent_address, _ = sent.addresses
     goal = _build_goal(to, source)
-    if to.is_endpoint:
+    if is_controlled and not walk.translations and address_of(client_address) != address_of(sent_address):
+        next_hop = _resolve_rewritten_source(to, client_address) or arrived["dl_src"]
+    elif to.is_endpoint:
         try:
             next_hop = reply_destination_mac(to, client_address, source, packet)
         except UserError:
@@ -427,6 +451,15 @@ def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk:
             sentence = f"it reaches {source.end} {mismatch}"
             return reply.model_copy(update={"verdict": "elsewhere", "sentence": sentence})
     return reply
+
+
+def _resolve_rewritten_source(replier: Sender, address: str) -> str:
+    """Return the MAC address for a source that a controller's flow has set, or '' if only its app knows."""
+    try:
+        mac = next_mac(replier, address, to=None)
+    except UserError:
+        return ""
+    return "" if mac == UNDECLARED_HOST_MAC else mac
 
 
 def _trace_direction(
