@@ -9,7 +9,6 @@ import re
 import shlex
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -25,7 +24,7 @@ from vswitchctl.api_client.reconnect import Reconnect
 from vswitchctl.api_client.remote import Remote
 from vswitchctl.app_runner.child import ChildApp
 from vswitchctl.changes.change_findings import as_warning
-from vswitchctl.drivers.child_process import Children, end_group
+from vswitchctl.drivers.child_process import Children, Output, end_group
 from vswitchctl.errors import Conflict, NotFound, Outdated, Unreachable, UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import Link, Topology, link_name
@@ -180,18 +179,15 @@ class Client:
 
     def run(self, node: str, command: str, *, literal: bool = False, timeout: float | None = None) -> str:
         """Run a command as `start` does, and return its output. Raise the errors of `check_output`."""
-        # A pipe would stay open for as long as a job in the background runs.
-        with tempfile.TemporaryFile("a+", errors="replace") as file:
-            process = self.start(node, command, literal=literal, stdout=file)
+        with Output() as output:
+            process = self.start(node, command, literal=literal, stdout=output.descriptor)
             try:
                 code = process.wait(timeout)
             finally:
                 end_group(process)
-            file.seek(0)
-            output = file.read()
         if code != 0:
-            raise subprocess.CalledProcessError(code, command, output)
-        return output
+            raise subprocess.CalledProcessError(code, command, output.text)
+        return output.text
 
     def ping(self, source: str, to: str, *, count: int = 1, timeout: float | None = None) -> list[float]:
         """Send real pings, and return the round-trip time of each reply in milliseconds."""

@@ -124,6 +124,20 @@ def test_a_block_waits_for_its_app_and_cleans_up_after_an_error(
     assert "s1" not in stack.vsctl("list-br")
 
 
+def test_run_returns_all_output_and_lets_a_job_write_on(
+    client: Client, topology: dict, tmp_path: Path
+) -> None:
+    go = tmp_path / "go"
+    done = tmp_path / "done"
+    with client.running(topology):
+        assert client.run("h1", "echo one; echo two > /dev/stdout; printf three") == "one\ntwo\nthree"
+        assert len(client.run("h1", "seq 100000").splitlines()) == 100000
+        job = f"until test -e {go}; do sleep 0.1; done; seq 100000 && touch {done}"
+        assert client.run("h1", f"({job}) & echo started") == "started\n"
+        go.touch()
+        until(done.exists, "the job has written more than a pipe holds")
+
+
 def test_a_killed_program_leaves_no_process(stack: Stack, topology: dict) -> None:
     program = f"""
 import signal

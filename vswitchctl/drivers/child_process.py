@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import secrets
 import signal
@@ -10,7 +11,8 @@ import sys
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from threading import Event, Thread
+from typing import Any, Self
 
 from vswitchctl.runtime.time_scale import scaled
 
@@ -35,6 +37,44 @@ class Children(ExitStack):
         self.enter_context(process)
         self.callback(end_group, process)
         return process
+
+
+class Output:
+    """Collects what processes write to `descriptor` during a `with` block.
+
+    It uses a pipe, because `> /dev/stdout` would truncate a file. A job in the background keeps the pipe
+    open, so a mark ends the text. What follows is read and discarded, so that the job can continue.
+    """
+
+    def __init__(self) -> None:
+        self._reading_end, self.descriptor = os.pipe()
+        self._mark = f"{secrets.token_hex(16)}\n"
+        self._lines: list[str] = []
+        self._complete = Event()
+
+    def __enter__(self) -> Self:
+        Thread(target=self._read, name="command-output", daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.set_blocking(self.descriptor, True)  # The processes share this flag, and may have changed it.
+        os.write(self.descriptor, self._mark.encode())  # A write of up to PIPE_BUF bytes is atomic.
+        os.close(self.descriptor)
+        self._complete.wait()
+
+    @property
+    def text(self) -> str:
+        return "".join(self._lines).removesuffix(self._mark)
+
+    def _read(self) -> None:
+        with os.fdopen(self._reading_end, errors="replace") as pipe:
+            for line in pipe:
+                self._lines.append(line)
+                if line.endswith(self._mark):
+                    break
+            self._complete.set()
+            while pipe.read(io.DEFAULT_BUFFER_SIZE):
+                pass
 
 
 def _kill_marked(mark: str) -> None:
