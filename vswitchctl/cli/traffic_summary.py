@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -48,10 +48,16 @@ def _upper_bound(changes: Sequence[TrafficChange]) -> str:
     kinds = [_name_traffic(change) for change in changes]
     if any(change.all_traffic for change in changes):
         kinds = ["all traffic"]
-    sources = _join(map(_name_source, changes), ", ")
+    sources = _join(_name_sources(changes), ", ")
     is_opening = changes[0].gained and changes[0].networks[0] == "outside"
     traffic = "; ".join(dict.fromkeys(kinds)) if is_opening else _join(kinds, "; ")
     return f"up to {traffic}: {sources} → {name_destination(changes[0])}{_name_limit(changes)}"
+
+
+def _name_sources(changes: Sequence[TrafficChange]) -> Iterator[str]:
+    for source, own_changes in group_by(changes, _name_source).items():
+        is_certain = any(change.certain for change in own_changes)
+        yield source if is_certain else f"possibly {source}"
 
 
 def _name_source(change: TrafficChange) -> str:

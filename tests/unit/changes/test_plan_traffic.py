@@ -373,7 +373,8 @@ def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
     assert (
         first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
     )
-    assert "gained up to all traffic: the LAN of network db, the LAN of network web → network db" in rest
+    sources = "the LAN of network db, possibly the LAN of network web"
+    assert f"gained up to all traffic: {sources} → network db" in rest
     assert len(rest) == 8
     assert last.startswith("This is a summary of 27 lines; --impact gives details")
 
@@ -402,6 +403,14 @@ def test_a_summary_does_not_suggest_that_another_tenant_gains_all_traffic() -> N
     assert line == (
         "gained up to all traffic: network web → network web; and up to tcp 7: network lab → network web"
     )
+
+
+def test_a_summary_marks_a_source_that_needs_a_router_outside_the_topology() -> None:
+    text = replaced(SITE, ("ports: 22, from: 198.51.100.0/24", "ports: 22"))
+    lines = plain_lines(None, text)
+    (line,) = (line for line in lines if "network web → network web" in line)
+    assert line.startswith("gained up to all traffic: network web → network web; and up to ")
+    assert line.endswith(": possibly network lan → network web")
 
 
 def test_a_summary_of_losses_keeps_the_addresses_that_limit_them() -> None:
