@@ -157,6 +157,20 @@ def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
     assert bool(verdicts.doubtful) == is_doubtful
 
 
+def test_a_connection_counts_once_if_its_router_has_first_seen_a_reply() -> None:
+    change = HostChange(stored(SHOP), None, None)
+    request = Ends("10.1.0.11", "203.0.113.5", 40000, 443)
+    reply = Ends("203.0.113.5", "10.1.0.11", 443, 40000)
+    sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
+    translated = Connection("tcp", reply._replace(destination="198.51.100.11"), request, 1)
+    connections = [
+        OpenConnection(translated, sockets.swapped(), "", "web1:eth0", router="edge"),
+        OpenConnection(Connection("tcp", request, reply, 2), sockets, "web1:eth0", "", end="web1:eth0"),
+    ]
+    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, connections)
+    assert list(verdicts.cut) == [sockets]
+
+
 def test_a_long_list_begins_with_the_cuts_and_counts_what_it_leaves_out() -> None:
     macs = [
         InterruptionView(kind="mac-changes", addresses=(f"10.{n}.0.1",), message="MAC") for n in range(30)

@@ -33,6 +33,9 @@ class Sockets(NamedTuple):
     destination: str
     destination_port: int
 
+    def swapped(self) -> Sockets:
+        return Sockets(self.protocol, self.destination, self.destination_port, self.source, self.source_port)
+
 
 class OpenConnection(NamedTuple):
     """A conntrack entry with its interfaces. `client` or `server` is empty for an undeclared system.
@@ -57,7 +60,7 @@ def _sockets(protocol: str, ends: Ends) -> Sockets:
 
 
 def _reversed(protocol: str, ends: Ends) -> Sockets:
-    return Sockets(protocol, ends.destination, ends.destination_port, ends.source, ends.source_port)
+    return _sockets(protocol, ends).swapped()
 
 
 def _untranslated(entry: Connection) -> Sockets:

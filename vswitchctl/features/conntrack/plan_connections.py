@@ -5,7 +5,7 @@ The rules and the translations are checked by the functions that end connections
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -79,10 +79,19 @@ def _has_undeclared_end_in(connection: OpenConnection, subnets: Sequence[IPv4Net
     return False
 
 
-def _without_second_legs(
-    connections: Mapping[Sockets, OpenConnection], listed: Container[Sockets | None]
+def _without_repetitions(
+    connections: Mapping[Sockets, OpenConnection], listed: Mapping[Sockets, OpenConnection]
 ) -> dict[Sockets, OpenConnection]:
-    return {sockets: found for sockets, found in connections.items() if found.first_leg not in listed}
+    return {sockets: found for sockets, found in connections.items() if not _is_repetition(found, listed)}
+
+
+def _is_repetition(connection: OpenConnection, listed: Mapping[Sockets, OpenConnection]) -> bool:
+    """Check whether another entry stands for the same connection."""
+    if connection.first_leg in listed:  # A connection that returns through NAT has two legs.
+        return True
+    # After a migration, the router of a floating IP takes the side that sends first for the client.
+    opposite = listed.get(connection.sockets.swapped())
+    return bool(connection.router) and opposite is not None and not opposite.router
 
 
 class Verdicts:
@@ -116,9 +125,8 @@ class Verdicts:
         self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
         for sockets in (*self.cut, *self.doubtful):
             self.paused.pop(sockets, None)
-        # A connection that returns through NAT has two legs, and counts only once.
-        self.doubtful = _without_second_legs(self.doubtful, {*self.cut, *self.doubtful})
-        self.cut = _without_second_legs(self.cut, self.cut)
+        self.doubtful = _without_repetitions(self.doubtful, self.cut | self.doubtful)
+        self.cut = _without_repetitions(self.cut, self.cut)
 
     def _remaining(self, connections: Iterable[OpenConnection]) -> list[OpenConnection]:
         return [connection for connection in connections if connection.sockets not in self.cut]
