@@ -21,7 +21,7 @@ def test_the_other_networks_are_deleted(stuck: str, monkeypatch: pytest.MonkeyPa
 
     def refuse(network: libvirt.virNetwork) -> None:
         if network.name() == stuck:
-            raise libvirt.libvirtError("the network is busy")
+            raise libvirt.libvirtError("the network\nis busy\n")
         destroy(network)
 
     with closing(libvirt.open(URI)) as connection:

@@ -115,4 +115,5 @@ def _open_writable(uri: str, name: str) -> Iterator[Any]:
         finally:
             connection.close()
     except libvirt.libvirtError as error:
-        raise UserError(f"libvirt at {uri} refused to {action}: {error}") from error
+        reason = " ".join(str(error).splitlines())  # libvirt quotes the output of iptables.
+        raise UserError(f"libvirt at {uri} refused to {action}: {reason}") from error
