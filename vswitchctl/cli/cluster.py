@@ -69,7 +69,7 @@ def init(
     from vswitchctl.hosts.membership.database_role import DatabaseRole
     from vswitchctl.hosts.membership.setup import create_cluster
 
-    settings = create_cluster(context.local_settings(ctx), address)
+    settings = create_cluster(_settings_for_restart(ctx), address)
     launch.restart(settings, lambda _: None)
     ports = [port for _, port in member_sockets(DatabaseRole(settings).location(), from_member=True)]
     if json:
@@ -162,7 +162,7 @@ def join(
     from vswitchctl.hosts.membership.setup import join_cluster
     from vswitchctl.model.document.ovsdb_addresses import member_address
 
-    previous = context.local_settings(ctx)
+    previous = _settings_for_restart(ctx)
     invitation = decode_token(sys.stdin.readline() if token == "-" else token)  # noqa: S105 (not a secret)
     settings = join_cluster(
         previous, invitation, address, replace=replace, stop_daemon=lambda: launch.stop_daemon(previous)
@@ -214,7 +214,7 @@ def set_address(
     from vswitchctl.daemon import launch
     from vswitchctl.hosts.membership.address_change import AddressChange
 
-    old_settings = context.local_settings(ctx)
+    old_settings = _settings_for_restart(ctx)
     change = AddressChange(old_settings, address, _parse_members(members or []))
     # A daemon that was stopped is always started again. After an error, it keeps the old settings.
     settings = old_settings
@@ -242,6 +242,16 @@ def set_address(
             "the cluster accepts changes again when a majority of the members have run this command. Run it "
             "on every host, and then run: vswitchctl cluster status --wait"
         )
+
+
+def _settings_for_restart(ctx: typer.Context) -> Settings:
+    """Return the settings for a command that restarts the daemon. Raise UserError if it could not do so."""
+    from vswitchctl.daemon import launch
+    from vswitchctl.hosts.membership.setup import SAVED_SETTINGS
+
+    settings = context.local_settings(ctx)
+    launch.check_can_restart(settings, to_save=SAVED_SETTINGS)
+    return settings
 
 
 def _parse_members(texts: list[str]) -> dict[str, str]:

@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import closing
 from pathlib import Path
 
@@ -145,13 +145,21 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     tell("Restarted the daemon.")
 
 
+def check_can_restart(settings: Settings, to_save: Collection[str]) -> None:
+    """Raise UserError if `restart` would refuse the environment. Call this before you change the host.
+
+    `to_save` names the settings that the caller writes into the configuration file before the restart.
+    """
+    _find_service(settings, to_save)
+
+
 def running_settings(settings: Settings) -> Settings:
     """Complete the settings with the settings of a daemon that `vswitchctl up` has started."""
     pid = read_pid(_pidfile(settings), "vswitchctl")
     return settings if pid is None else settings.completed(_read_environment(pid))
 
 
-def _find_service(settings: Settings) -> Service | None:
+def _find_service(settings: Settings, to_save: Collection[str] = ()) -> Service | None:
     """Return the daemon's systemd service, or None if systemd does not manage this daemon.
 
     Raise UserError if an environment variable overrides a setting, because the service would ignore the
@@ -162,7 +170,7 @@ def _find_service(settings: Settings) -> Service | None:
     service = Service()
     if not service.installed or _is_run_dir_overridden():
         return None
-    check_no_overrides(settings)
+    check_no_overrides(settings, to_save)
     return service
 
 
@@ -175,9 +183,10 @@ def is_started_by_up(settings: Settings) -> bool:
     return read_pid(_pidfile(settings), "vswitchctl") is not None
 
 
-def check_no_overrides(settings: Settings) -> None:
+def check_no_overrides(settings: Settings, to_save: Collection[str] = ()) -> None:
     """Raise UserError if an environment variable overrides a setting, which the service would ignore."""
-    overrides = config_file.replaced(os.environ, type(settings).model_fields)
+    names = [name for name in type(settings).model_fields if name not in to_save]
+    overrides = config_file.replaced(os.environ, names)
     if overrides:
         variable = PREFIX + overrides[0].upper()
         raise UserError(

@@ -100,6 +100,8 @@ def plan_access(settings: Settings, address: str | None) -> AccessPlan:
         # Loading the existing certificate raises UserError if the daemon could not use it.
         TlsFiles("api_listen", settings.api_cert, settings.api_key).context()
     restarts = adds_listener or not _is_listening(listener)
+    if restarts:
+        launch.check_can_restart(settings, to_save=["api_listen"] if adds_listener else [])
     return AccessPlan(
         settings=settings,
         listener=listener,

@@ -30,6 +30,9 @@ from vswitchctl.settings import Settings, make_private
 OUTSIDE_ADDRESSES = ("203.0.113.1", "2001:db8::1")
 """These documentation addresses (RFC 5737, RFC 3849) select the default route. No packet is sent to them."""
 
+SAVED_SETTINGS = ("host", "peer_listen")
+"""The settings that the `cluster` commands write into the configuration file."""
+
 _DISCARD_PORT = 9  # RFC 863.
 
 
@@ -247,4 +250,4 @@ def source_address(destinations: tuple[str, ...]) -> str:
 
 
 def save_settings(settings: Settings) -> None:
-    config_file.save({"host": settings.host, "peer_listen": settings.peer_listen}, os.environ)
+    config_file.save({name: getattr(settings, name) for name in SAVED_SETTINGS}, os.environ)
