@@ -51,3 +51,10 @@ require_privileges() {
     [[ ! $reason ]] || fail "this script cannot create namespaces and network devices, because $reason." \
         "Run it in a VM or in a privileged container. $alternative"
 }
+
+require_writable() { # PATH...: Refuse folders that an earlier run with sudo has left in these parts of the checkout.
+    local folder
+    ((EUID != 0)) || return 0
+    folder=$(find "$@" -type d -user root ! -writable -print -quit 2>/dev/null || true) # A path may not exist yet.
+    [[ ! $folder ]] || fail "cannot write to $folder, because it belongs to root; run: sudo chown -R $EUID ${PWD@Q}"
+}

@@ -8,11 +8,13 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.documents import commands
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.ci
 
 README_COMMANDS = ("scripts/quickstart", "scripts/test")
+NOBODY = 65534
 
 
 def without(capability):
@@ -72,6 +74,39 @@ def test_only_a_recent_system_gets_as_far_as_apt(script_error, tmp_path, script,
 def test_a_script_names_an_old_python(script_error, tmp_path, script):
     write_program(tmp_path / "old", "echo Python 3.9.2")
     assert "is Python 3.9.2" in script_error(*with_file("old", "/usr/bin/python3"), script)
+
+
+def test_the_help_of_the_readme_commands_needs_no_privileges():
+    for script in README_COMMANDS:
+        assert f"{script} --" in run(*without("CAP_SYS_ADMIN"), str(ROOT / script), "--help")
+
+
+@pytest.fixture
+def user_error(short_tmp):
+    """Return a function that runs a script without root, in that user's copy, with no package installed."""
+    shutil.copytree(ROOT / "scripts", short_tmp / "scripts")
+    write_program(short_tmp / "dpkg-query", "exit 1")
+    run("chown", "-R", str(NOBODY), str(short_tmp))
+    environment = {"PATH": f"{short_tmp}:{os.defpath}"}
+    return lambda *command: error_of(*command, cwd=short_tmp, env=environment, user=NOBODY)
+
+
+def test_the_guide_for_contributors_installs_what_the_quick_tier_demands(user_error):
+    _, demanded = user_error("scripts/test", "--quick").split("sudo apt install")
+    installed = {"libvirt0", "libc6-dev"}  # libvirt-dev and python3-dev depend on these.
+    for line in commands("CONTRIBUTING.md"):
+        installed.update(line.text.split())
+    assert set(demanded.split()) <= installed
+
+
+@pytest.mark.parametrize(
+    ("command", "folder"), [("scripts/test --quick", ".venv"), ("scripts/lint", ".ruff_cache")]
+)
+def test_a_script_names_a_folder_that_a_run_with_sudo_has_left(user_error, short_tmp, command, folder):
+    (short_tmp / folder).mkdir(mode=0o755)
+    error = user_error(*command.split())
+    assert folder in error
+    assert f"sudo chown -R {NOBODY} '{short_tmp}'" in error
 
 
 @pytest.mark.parametrize("capability", ["CAP_SYS_ADMIN", "CAP_NET_ADMIN"])
