@@ -163,10 +163,9 @@ class Guard:
             return False
         host = self._api.state.host
         request = GrantedRequest(caller.host, host.name, scope["method"], scope["path"])
+        is_granted: Callable[[], bool] = partial(host.is_granted, request, headers[GRANT_HEADER])
         with self._concurrent.held(caller.account):
-            return await in_thread(
-                self._api.state.waiting, partial(host.is_granted, request, headers[GRANT_HEADER])
-            )
+            return await in_thread(self._api.state.waiting, is_granted)
 
     def _authenticate_token(self, peer: Peer, headers: Headers) -> Caller | None:
         """Return the caller that the bearer token identifies, or None if there is no valid token.

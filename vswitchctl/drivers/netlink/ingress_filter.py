@@ -206,9 +206,8 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
 
 
 def _handle_of(body: bytes) -> int:
-    handle: int
     _, _, handle, _, _ = QDISC.unpack_from(body)
-    return handle
+    return int(handle)
 
 
 def _our_kind(body: bytes) -> IngressFilter | None:

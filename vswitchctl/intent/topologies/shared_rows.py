@@ -46,8 +46,8 @@ def to_shared_part(after: Stored, old: Part) -> Part:
     # Encode everything except the links and the unchanged nodes.
     reduced = topology.model_copy(update={"nodes": changed, "links": ()})
     root = encode_topology(replace(after, topology=reduced))
-    without_nodes_and_links = old.parts | {column: {} for column in (*_NODE_LISTS, "links")}
-    reuse_positions(root, replace(old, parts=without_nodes_and_links))
+    no_nodes_or_links: dict[str, dict[Key, Part]] = {column: {} for column in (*_NODE_LISTS, "links")}
+    reuse_positions(root, replace(old, parts=old.parts | no_nodes_or_links))
     new_nodes = _node_rows(root)
     for key, row in new_nodes.items():
         if key in old_nodes and old_nodes[key].table is not row.table:
