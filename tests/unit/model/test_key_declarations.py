@@ -71,7 +71,8 @@ def test_this_release_supports_all_its_keys() -> None:
     for model in nested_models(Topology):
         for name, declared in declared_keys(model).items():
             if release := declared.options.since:
-                assert parse_version(release) <= parse_version(__version__), name
+                remedy = f"the key '{name}' needs __version__ = '{release}' in vswitchctl/__init__.py"
+                assert parse_version(release) <= parse_version(__version__), remedy
 
 
 def test_every_key_of_a_port_group_is_a_key_of_an_interface() -> None:
