@@ -156,6 +156,7 @@ def test_a_name_that_matches_no_unit_is_refused(project):
 
 
 @pytest.mark.filterwarnings("ignore:Using fork")  # Other tests import eventlet, which the child never uses.
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # Nor does it use their threads.
 def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
     project.add("a", tier="ci")
     failed = project.add(

@@ -267,7 +267,8 @@ def drawn() -> nx.Graph:
 
 
 def test_the_short_form_of_a_drawing() -> None:
-    topology = from_networkx(drawn())
+    with pytest.warns(UserWarning, match="weights are ignored"):
+        topology = from_networkx(drawn())
     assert list(topology.tenants) == ["red"]
     assert topology.networks["lan"].tenant == "red"
     assert {end: interface.ip for end, interface in topology.endpoints().items()} == {
