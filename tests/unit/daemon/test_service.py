@@ -40,5 +40,9 @@ def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
     lines = [line for line in UNIT.read_text().splitlines() if not line.startswith("Documentation")]
     unit = tmp_path / "vswitchctl.service"
     unit.write_text("\n".join(lines).replace("ExecStart=vswitchctl", f"ExecStart={program}"))
-    done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False)
+    # The system's manager needs /run/systemd, which a container may lack and only root can create.
+    has_directory = Path("/run/systemd").is_dir() or os.access("/run", os.W_OK)
+    command = ["systemd-analyze", "--system" if has_directory else "--user", "verify", unit]
+    environment = os.environ | {"XDG_RUNTIME_DIR": str(tmp_path)}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
