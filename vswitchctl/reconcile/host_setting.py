@@ -60,7 +60,10 @@ class Wanted(Generic[Value]):
     value: Value
     owner: Owner | None
     obstacle: Problem | None = None
-    """A problem that is known without an attempt. It is reported even while the setting is blocked."""
+    """A problem that is known without an attempt. It is reported even while the setting is blocked.
+
+    It needs a health check, because only the problem monitor logs it, and only if it lasts.
+    """
 
 
 class Attempt(NamedTuple):

@@ -293,9 +293,12 @@ class SettingRunner(Watcher):
         obsolete = attempt.wanted.keys() - _desired(run.setting, run.inputs).keys()
         run.logged = without_keys(attempt.problems, obsolete)
         for key, (status, reason) in run.logged.items():
+            item = attempt.wanted.get(key)
+            if item is not None and item.obstacle:
+                continue
             if status != "waiting" and reason not in logged:
                 logged.add(reason)
-                owner = attempt.wanted[key].owner if key in attempt.wanted else None
+                owner = None if item is None else item.owner
                 LOG.warning("%s", reason, extra={} if owner is None else about(owner))
 
 

@@ -101,6 +101,19 @@ def test_a_topology_is_in_sync_only_after_its_items_are_applied(host_with):
     assert host.next_outcome().verified and table.actual == {"a": 5}
 
 
+class ObstructedTable(Table):
+    def desired(self, inputs):
+        return {"a": Wanted(1, OWNER, self.problems["a"]), "b": Wanted(2, OWNER)}
+
+
+def test_an_obstacle_is_left_to_the_problem_monitor(host_with, caplog):
+    table = ObstructedTable()
+    table.problems = {"a": Problem("pending", "libvirt is away"), "b": Problem("pending", "b is refused")}
+    host_with(table).reconcile()
+    until(lambda: "b is refused" in caplog.messages, "the other problem is logged")
+    assert "libvirt is away" not in caplog.messages
+
+
 class EarlyTable(Table):
     needs_only_bridges = True
 

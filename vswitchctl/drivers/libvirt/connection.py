@@ -43,6 +43,8 @@ KEEPALIVE_COUNT: Final = 3
 MIN_RETRY_INTERVAL = 0.25
 MAX_RETRY_INTERVAL = 5.0
 
+_CLOSED_BY_LIBVIRT: Final = "libvirtd closed the connection"
+
 _PAUSED_FOR_MIGRATION: Final = (
     libvirt.VIR_DOMAIN_EVENT_SUSPENDED,
     libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED,
@@ -259,7 +261,7 @@ class Connection:
     def _closed(self, _connection: Any, reason: int, _opaque: Any) -> None:
         with self._wake:
             reasons = {
-                libvirt.VIR_CONNECT_CLOSE_REASON_EOF: "libvirtd closed the connection",
+                libvirt.VIR_CONNECT_CLOSE_REASON_EOF: _CLOSED_BY_LIBVIRT,
                 libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE: "libvirtd has stopped replying",
             }
             self._loss_reason = reasons.get(reason, "the connection was lost")
@@ -395,7 +397,9 @@ class Connection:
     def _fail(self, why: str) -> None:
         self.failure = why
         if not self.cache.silent:
-            LOG.warning("libvirt at %s: %s", self.uri, why)
+            # libvirtd may be restarting, or the host shutting down. The problem monitor warns if it lasts.
+            level = logging.INFO if why == _CLOSED_BY_LIBVIRT else logging.WARNING
+            LOG.log(level, "libvirt at %s: %s", self.uri, why)
         self._disconnect()
         self._publish(
             LibvirtState(
