@@ -6,10 +6,15 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
+from pydantic import ValidationError
 
 from tests.support.api.served_tls import served_tls
 from vswitchctl.cluster.daemons.api_errors import error_from_problem
-from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.common import Problem, RequestBody
+from vswitchctl.model.views.ping import PingRequest
+from vswitchctl.model.views.topology_file import FileEdit, FileEdits
+from vswitchctl.model.views.trace import SwitchCommand, SwitchCommands
+from vswitchctl.model.views.vms import EvacuationRequest
 
 MANY = 5000
 LONG = "x" * 500_000
@@ -40,6 +45,25 @@ def test_a_refusal_does_not_grow_with_the_request(http: httpx.Client, path: str,
     reply = http.post(path, json=body)
     assert reply.is_client_error
     assert len(reply.content) < SMALL
+
+
+@pytest.mark.parametrize(
+    ("model", "field"),
+    [
+        (PingRequest, "pairs"),
+        (SwitchCommands, "commands"),
+        (SwitchCommand, "arguments"),
+        (FileEdits, "edits"),
+        (FileEdit, "path"),
+        (EvacuationRequest, "to"),
+        (EvacuationRequest, "leave"),
+    ],
+)
+def test_validation_ends_at_the_first_wrong_item(model: type[RequestBody], field: str) -> None:
+    """Each error takes over a kilobyte of memory, and `max_length` counts only the valid items."""
+    with pytest.raises(ValidationError) as caught:
+        model.model_validate({field: [{}] * MANY})
+    assert caught.value.error_count() < 10
 
 
 def test_a_client_reads_the_shortened_refusal_of_a_file(http: httpx.Client) -> None:

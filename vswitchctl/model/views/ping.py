@@ -35,7 +35,7 @@ class PingPair(RequestBody):
 class PingRequest(RequestBody):
     """A request to send pings. The endpoints of all pairs must belong to one topology."""
 
-    pairs: tuple[PingPair, ...] = Field(min_length=1, max_length=MAX_PINGS)
+    pairs: tuple[PingPair, ...] = Field(min_length=1, max_length=MAX_PINGS, fail_fast=True)
     count: int = Field(
         1, ge=1, le=MAX_COUNT, description="The number of pings that each pair sends after its first reply."
     )

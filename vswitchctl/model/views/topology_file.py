@@ -59,6 +59,7 @@ class FileEdit(RequestBody):
     path: tuple[StrictInt | str, ...] = Field(
         min_length=1,
         max_length=16,
+        fail_fast=True,
         description="The keys and the list positions that lead to the value. Positions count from 0.",
     )
     value: Any = Field(
@@ -80,7 +81,7 @@ class FileEdit(RequestBody):
 class FileEdits(RequestBody):
     """Changes to the current text of a topology. Each edit sees the result of the one before."""
 
-    edits: tuple[FileEdit, ...] = Field(max_length=MAX_EDITS)
+    edits: tuple[FileEdit, ...] = Field(max_length=MAX_EDITS, fail_fast=True)
     generation: int | None = Field(
         None,
         ge=1,

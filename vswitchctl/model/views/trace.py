@@ -342,7 +342,7 @@ class SwitchCommand(RequestBody):
     """A read-only Open vSwitch command that is run on a host to trace a packet."""
 
     command: Literal["ofproto/trace", "ofproto/trace-packet-out", "dpctl/dump-conntrack", "dpif/show"]
-    arguments: tuple[str, ...]
+    arguments: tuple[str, ...] = Field(fail_fast=True)
 
     @model_validator(mode="after")
     def _harmless(self) -> Self:
@@ -378,7 +378,7 @@ class LookupView(View):
 class SwitchCommands(RequestBody):
     """A batch of commands for the Open vSwitch of a host."""
 
-    commands: tuple[SwitchCommand, ...] = Field(max_length=MAX_SWITCH_COMMANDS)
+    commands: tuple[SwitchCommand, ...] = Field(max_length=MAX_SWITCH_COMMANDS, fail_fast=True)
 
 
 class SwitchAnswer(View):

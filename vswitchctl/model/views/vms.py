@@ -163,6 +163,7 @@ class MigrationWay(RequestBody):
     )
     leave: tuple[Belonging, ...] = Field(
         (),
+        fail_fast=True,
         description=(
             "The kinds of resources that the VM is allowed to lose in the migration. Default: the "
             "migration is refused if the VM would lose TPM state, UEFI variables, local disks, "
@@ -225,6 +226,7 @@ class EvacuationRequest(MigrationWay):
 
     to: tuple[Name, ...] = Field(
         (),
+        fail_fast=True,
         description=(
             "The hosts that the VMs and namespaces may migrate to. Default: all hosts with a bridge "
             "that the VM or namespace can connect to. An empty list means the same, but causes a warning."
