@@ -209,6 +209,26 @@ def test_a_port_forward_is_changed_and_deleted(open_office: OpenOffice) -> None:
     office.wait_until_closed("provider", NAT_ADDRESS, 77)
 
 
+def test_a_forward_gets_a_warning_only_if_an_acl_blocks_it(open_office: OpenOffice) -> None:
+    page = open_office().page
+    show(page, "routers/nat")
+    button(page, "Add port forward").click()
+    fill_form(page, {"Outside port": "5432", "Target": "db1"})
+    notices = preview(page).locator(".notice")
+    expect(notices.filter(has_text="ACL")).to_have_count(0)
+    button(page, "Back").click()
+    fill_form(page, {"Outside port": "23"})
+    expect(preview(page).locator(".notice")).to_contain_text("ACL")
+
+
+def test_a_form_that_cannot_be_loaded_asks_for_a_reload(open_office: OpenOffice) -> None:
+    page = open_office(expected=("ERR_FAILED",)).page
+    page.route("**/form_dialog-*.js", lambda route: route.abort())
+    show(page, "routers/nat")
+    button(page, "Add port forward").click()
+    expect(page.get_by_role("alert")).to_contain_text("Reload the page")
+
+
 def test_a_floating_ip_is_added_changed_and_deleted(open_office: OpenOffice) -> None:
     office = open_office()
     page = office.page

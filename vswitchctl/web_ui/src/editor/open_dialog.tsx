@@ -12,9 +12,12 @@ export function closeDialog() {
   openDialog.value = null;
 }
 
+/** A browser remembers a failed import: "fetch a single module script" in the HTML standard. */
+const NOT_LOADED = new Error("This part of the web UI could not be loaded. Reload the page.");
+
 export function lazy<Props extends object>(load: () => Promise<ComponentType<Props>>) {
   return (props: Props) => {
     const { data, error } = useQuery(async () => ({ Component: await load() }), []);
-    return data ? <data.Component {...props} /> : <Failure error={error} />;
+    return data ? <data.Component {...props} /> : <Failure error={error && NOT_LOADED} />;
   };
 }

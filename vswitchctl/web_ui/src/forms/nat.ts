@@ -42,10 +42,9 @@ function deniesByDefault(subject: Subject, nic: Nic): boolean {
   return !nic.audit && inbound.length > 0 && inbound.find(matchesAll)?.action !== "allow";
 }
 
-/** Say what the ACLs of the targets do with the connections. `exposed` is what NAT opens without them. */
+/** Warn of the targets that no ACL guards. `exposed` is what NAT opens on them. */
 function warnOfAcls({ subject, warnings }: Form, targets: string[], exposed: string): void {
   const nics = subject.interfaces.filter((nic) => targets.some((target) => isTarget(nic, target)));
-  const guarded = listSome(nics.filter((nic) => deniesByDefault(subject, nic)).map((nic) => nic.node));
   const open = listSome(nics.filter((nic) => !deniesByDefault(subject, nic)).map((nic) => nic.node));
   const absent = targets.filter(
     (target) => target.includes("/") && !nics.some((nic) => isTarget(nic, target)),
@@ -58,7 +57,6 @@ function warnOfAcls({ subject, warnings }: Form, targets: string[], exposed: str
     warnings.push(
       `No VM is named ${listSome(absent)} yet. If it joins without inbound rules, the outside can reach ${exposed}.`,
     );
-  if (guarded) warnings.push(`The ACLs of ${guarded} must allow the connections too.`);
 }
 
 function askTargets(forward: Entry, router: string): void {
