@@ -8,8 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.lab.nat_site import SERVER, THREE_HOSTS, NatSite
+from tests.support.lab.nat_site import SERVER, THREE_HOSTS, NatSite, unplugged
 from tests.support.waiting import until
+from vswitchctl.features.lan.gateway_announcements import DOUBT_DELAY, MAC_REFRESH_INTERVAL
 from vswitchctl.features.lan.peer_prober import RETRY_INTERVAL
 from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, HANDOVER_TIME, PROBATION_TIME
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL
@@ -146,3 +147,18 @@ def test_a_host_without_an_inside_vlan_gets_no_nat_even_from_a_host_in_maintenan
         lab.wait_for_active("hv3")
     assert history(lab, "wan") == before
     until(lambda: lab.succeeds("hv1", "vswitchctl", "status"), "all is well")
+
+
+@pytest.mark.parametrize("deaf", [2, 3], ids=["standby", "active"])
+def test_a_deaf_host_without_the_database_leaves_nat_to_the_others(lab: NatSite, deaf: int) -> None:
+    def guest_loses_nothing() -> bool:
+        ping = "ping", "-q", "-i0.1", "-W2", f"-c{round(30 * MAC_REFRESH_INTERVAL)}", SERVER
+        return " 0% packet loss" in lab.output("hv1", "ip", "netns", "exec", "guest", *ping)
+
+    with unplugged(lab, f"mgmt{deaf}"), lab.dropping(f"oifname uplink{deaf}-0"):
+        until(lambda: lab.active_hosts() == ["hv3", "hv2"], "the deaf host and another one are active")
+        time.sleep(DOUBT_DELAY + HANDOVER_TIME)
+        assert guest_loses_nothing()
+    lab.wait_for_active("hv3")
+    until(lab.nat_works, "both hosts reach the outside")
+    time.sleep(PROBATION_TIME + RETRY_INTERVAL)

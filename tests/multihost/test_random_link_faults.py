@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.support.lab.detour_site import CALM_TIME, VLANS, DetourSite, Traffic
+from tests.support.lab.nat_site import unplugged
 from tests.support.soak.options import chosen_seeds
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until, until_no_problems
@@ -50,15 +51,6 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DetourSite]:
     with DetourSite(tmp_path_factory.mktemp("random"), host_count=3).running() as lab:
         lab.connect_router()
         yield lab
-
-
-@contextmanager
-def unplugged(lab: DetourSite, port: str) -> Iterator[None]:
-    lab.site.run("ip", "link", "set", port, "down")
-    try:
-        yield
-    finally:
-        lab.site.run("ip", "link", "set", port, "up")
 
 
 @contextmanager

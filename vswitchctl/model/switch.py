@@ -624,7 +624,8 @@ class LanGateway:
     - `pool` contains the NAT addresses for which the active host replies to ARP requests.
     - `own` contains the floating IPs that this host serves.
     - `others` contains the floating IPs that other hosts serve.
-    - `is_leaving` is true if this host stays active only until another host has taken over.
+    - `is_leaving` is true if this host stays active only until another host has taken over, or only because
+      it receives nothing.
     """
 
     owner: Owner

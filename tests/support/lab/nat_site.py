@@ -207,3 +207,12 @@ class NatSite(Lab):
                 with suppress(OSError):
                     received = client.recv(1)
                 assert received == b".", f"connection {number} of {len(pairs)} is lost"
+
+
+@contextmanager
+def unplugged(lab: NatSite, port: str) -> Iterator[None]:
+    lab.site.run("ip", "link", "set", port, "down")
+    try:
+        yield
+    finally:
+        lab.site.run("ip", "link", "set", port, "up")

@@ -85,11 +85,14 @@ def bridge_gateways(
             return gateway
         heard = received.get((bridge, gateway.ofport), frozenset())
         is_elected = rank_candidates(contest, state, heard)[0] == contest.own
+        # An uplink that only sends wins its own election, but must not draw the traffic away from a peer.
+        is_deaf = contest.network in state.isolated and not heard
         if not state.is_pinned:
-            return replace(gateway, answers=is_elected, is_leaving=False)
+            return replace(gateway, answers=is_elected, is_leaving=is_deaf)
         # A pinned uplink keeps the gateways that it runs, and takes another only if it is undisputed.
         answers = contest.network in state.active or (is_elected and is_undisputed(contest, state, heard))
-        return replace(gateway, answers=answers, is_leaving=answers and not is_elected)
+        is_outranked = answers and not is_elected
+        return replace(gateway, answers=answers, is_leaving=is_deaf or is_outranked)
 
     return {
         bridge: tuple(with_role(bridge, gateway, contest) for gateway, contest in entries)

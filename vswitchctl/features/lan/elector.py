@@ -220,7 +220,9 @@ class Elector(PassWorker):
             if reach is not None:
                 unreached = find_unreached(seat.contests, reach, regained, seat.heard(snapshot))
                 networks = choose_heartbeat_networks(seat, reach, state.heartbeat_networks)
-                state = replace(state, heartbeat_networks=networks, unreached=unreached)
+                state = replace(
+                    state, heartbeat_networks=networks, unreached=unreached, isolated=reach.isolated
+                )
             unusable = frozenset(name for name in seat.contests if not seat.is_usable(snapshot, name))
             state = replace(
                 state,

@@ -64,6 +64,7 @@ def _after_boot(election: Election) -> Election:
             active=frozenset(),
             remembered=frozenset(),
             unusable=frozenset(),
+            isolated=frozenset(),
             is_pinned=True,
         )
     return replace(election, uplinks=uplinks)

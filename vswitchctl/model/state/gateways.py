@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final
+from operator import not_
+from typing import Annotated, Final
+
+from pydantic import Field
 
 
 class Standing(IntEnum):
@@ -33,6 +36,7 @@ class UplinkElection:
     - `remembered` holds an (outside network, heartbeat ID) pair for each ID that still counts in that network
       when it is no longer heard, because only the VLAN of the heartbeats may have failed.
     - `unusable` lists the networks that the uplink cannot carry, so that it runs no gateway in them.
+    - `isolated` lists the outside networks in which neither a peer nor a next hop replies.
     """
 
     standing: Standing = Standing.READY
@@ -44,6 +48,7 @@ class UplinkElection:
     unfit: frozenset[str] = frozenset()
     remembered: frozenset[tuple[str, int]] = frozenset()
     unusable: frozenset[str] = frozenset()
+    isolated: Annotated[frozenset[str], Field(exclude_if=not_)] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -579,7 +579,7 @@ class AnsweredGateway(NamedTuple):
     - `is_in_doubt` is true for a standby host that has taken over while it receives no heartbeats at all. The
       cause may be a restart of its own switch, in which case the previous host is still active.
     - `lan_mac` replaces `mac` on the LAN, so the addresses need an announcement when it changes.
-    - `is_leaving` is true while another host takes over. This host must then announce nothing.
+    - `is_leaving` is true while this host leaves the gateway to another. It must then announce nothing.
     """
 
     owner: Owner
