@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 
 from tests.support.installed.sockets import listen, open_socket
-from tests.support.lab.nat_site import FIRST, FLOATING, SECOND, SERVER, TOPOLOGY, WITH_APP, NatSite
+from tests.support.lab.nat_site import FIRST, FLOATING, SECOND, SERVER, TOPOLOGY, WITH_APP, NatSite, unplugged
 from tests.support.waiting import until
 from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME, PROBATION_TIME
 from vswitchctl.runtime.time_scale import scaled
@@ -120,6 +122,21 @@ def test_maintenance_loses_no_connection_and_survives_a_restart(lab: NatSite) ->
         assert lab.changes(SECOND) == known
         lab.run("hv1", "vswitchctl", "cluster", "maintenance", FIRST, "--end")
         lab.wait_for_active(FIRST)
+
+
+def test_a_daemon_that_is_stopped_during_a_takeover_completes_it(lab: NatSite) -> None:
+    machine = lab.machine(FIRST)
+    with unplugged(lab, "uplink2-0"):
+        lab.wait_for_active(SECOND)
+    with lab.downloads():
+        until(lambda: lab.is_active(FIRST), "the probation ends", 4 * PROBATION_TIME)
+        taken = datetime.fromisoformat(lab.changes(FIRST)[-1]["time"])
+        machine.kill("daemon", signal.SIGTERM)
+        assert (datetime.now(UTC) - taken).total_seconds() > 0.8 * HANDOVER_TIME
+        until(lambda: not lab.is_active(SECOND), "the other host yields")
+        assert lab.nat_works()
+    lab.ok("heal")
+    until(lambda: lab.in_sync(FIRST), "the daemon is back")
 
 
 def test_a_dead_host_is_no_fault_of_the_vlans_and_returns_on_probation(lab: NatSite) -> None:

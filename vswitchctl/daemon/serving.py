@@ -34,6 +34,7 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.lan.elector import Elector
 from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.hosts.membership.runtime import start_membership
 from vswitchctl.http_server.limits import limits_of
@@ -148,6 +149,9 @@ def serve_api(
         if isinstance(worker, DatabaseWorker):
             notifier.subscribe(worker.wake)
         worker.start()
+    for worker in workers:
+        if isinstance(worker, Elector):  # The stack runs this before it closes any worker.
+            stack.callback(worker.settle)
     if started_by_systemd():  # The service has started the timer of the backups.
         with suppress(OSError):  # A full run directory must not keep the daemon from starting.
             expect_backups(settings)

@@ -21,7 +21,7 @@ from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
 from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, list_seats
 from vswitchctl.features.lan.stopped_standbys import STOPPED_STANDBYS
-from vswitchctl.features.lan.uplink_timers import UplinkTimers
+from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME, UplinkTimers
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.gateways import LISTEN_FIRST, Election, Standing, UplinkElection, find_election
 from vswitchctl.model.state.intent import Stored
@@ -156,6 +156,15 @@ class Elector(PassWorker):
         self._queued_interruptions = deque[PortKey]()
         self._interrupted_ports = set[PortKey]()
         self._is_first_update = True
+        self._changed_at = -inf
+
+    def settle(self) -> None:
+        """Stop electing, and give the other workers time to complete a takeover that has just begun.
+
+        The former host yields as soon as it hears this one, so a gateway that is not announced is down.
+        """
+        self.close()
+        time.sleep(max(0.0, self._changed_at + HANDOVER_TIME - time.monotonic()))
 
     def begins(self) -> None:
         """Update the elections before a pass if a bridge has lost its session.
@@ -200,6 +209,8 @@ class Elector(PassWorker):
         self._connected_bridges = connected
         keys = {seat.key for seat in all_seats}
         self._timers = only_keys(self._timers, keys)
+        if elections != only_keys(snapshot.fact(ELECTIONS), elections.keys()):
+            self._changed_at = now
         self._loop.submit(ELECTIONS, {**LISTEN_FIRST, **elections})
         self._file.save(elections)
         deadlines = list[float]()
