@@ -21,7 +21,7 @@ from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.topology.document import Finding
+from vswitchctl.topology.document import MAX_FINDINGS, Finding
 from vswitchctl.topology.loading.ambiguous_dpids import ambiguous_dpid_warnings
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.empty_selections import request_warnings
@@ -199,6 +199,14 @@ def _parse_json_request(
     try:
         return _parse(body, stored, decoded)
     except ValidationError as error:
+        if error.error_count() > MAX_FINDINGS:  # Listing them would take over a kilobyte of memory each.
+            message = (
+                f"the document has {error.error_count():,} errors, which are too many to list; "
+                "check the topology with 'vswitchctl validate'"
+            )
+            raise RequestValidationError(
+                [{"type": "value_error", "loc": ("body",), "msg": message}]
+            ) from None
         errors = error.errors(include_url=False)
         raise RequestValidationError(
             [{**detail, "loc": ("body", *detail["loc"])} for detail in errors]

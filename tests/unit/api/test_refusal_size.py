@@ -66,6 +66,13 @@ def test_validation_ends_at_the_first_wrong_item(model: type[RequestBody], field
     assert caught.value.error_count() < 10
 
 
+def test_too_many_errors_of_a_topology_are_only_counted(http: httpx.Client) -> None:
+    reply = http.post("/topologies:plan", json={"topology": {"name": "t", "links": [{}] * 20_000}})
+    assert reply.status_code == 422
+    (finding,) = reply.json()["findings"]
+    assert "20,000 errors" in finding["message"]
+
+
 def test_a_client_reads_the_shortened_refusal_of_a_file(http: httpx.Client) -> None:
     text = "name: t\n" + "description: x\n" * 1000
     reply = http.post("/topologies:plan", content=text, headers={"Content-Type": "application/yaml"})
