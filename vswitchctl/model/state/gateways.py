@@ -6,9 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 from operator import not_
-from typing import Annotated, Final
-
-from pydantic import Field
+from typing import Final
 
 
 class Standing(IntEnum):
@@ -48,7 +46,8 @@ class UplinkElection:
     unfit: frozenset[str] = frozenset()
     remembered: frozenset[tuple[str, int]] = frozenset()
     unusable: frozenset[str] = frozenset()
-    isolated: Annotated[frozenset[str], Field(exclude_if=not_)] = frozenset()
+    # pydantic reads the metadata, and so saves the state of a healthy host as earlier releases did.
+    isolated: frozenset[str] = field(default=frozenset(), metadata={"exclude_if": not_})
 
 
 @dataclass(frozen=True, slots=True)
