@@ -43,7 +43,7 @@ class Output:
     """Collects what processes write to `descriptor` during a `with` block.
 
     It uses a pipe, because `> /dev/stdout` would truncate a file. A job in the background keeps the pipe
-    open, so a mark ends the text. What follows is read and discarded, so that the job can continue.
+    open, so a mark ends the text. Later output is read and discarded, so that the job can continue.
     """
 
     def __init__(self) -> None:
