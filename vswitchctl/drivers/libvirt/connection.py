@@ -43,7 +43,10 @@ KEEPALIVE_COUNT: Final = 3
 MIN_RETRY_INTERVAL = 0.25
 MAX_RETRY_INTERVAL = 5.0
 
-_CLOSED_BY_LIBVIRT: Final = "libvirtd closed the connection"
+_CLOSE_REASONS: Final = {
+    libvirt.VIR_CONNECT_CLOSE_REASON_EOF: "libvirtd closed the connection",
+    libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE: "libvirtd has stopped replying",
+}
 
 _PAUSED_FOR_MIGRATION: Final = (
     libvirt.VIR_DOMAIN_EVENT_SUSPENDED,
@@ -120,7 +123,7 @@ class Connection:
         self._is_checking = False
         self._all_dirty = True
         self._must_find_started = False
-        self._loss_reason = ""
+        self._close_reason: int | None = None
         self._closing = False
         self._reconnect_delay = 0.0
         self._connection: Any = None
@@ -260,11 +263,7 @@ class Connection:
 
     def _closed(self, _connection: Any, reason: int, _opaque: Any) -> None:
         with self._wake:
-            reasons = {
-                libvirt.VIR_CONNECT_CLOSE_REASON_EOF: _CLOSED_BY_LIBVIRT,
-                libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE: "libvirtd has stopped replying",
-            }
-            self._loss_reason = reasons.get(reason, "the connection was lost")
+            self._close_reason = reason
             self._wake.notify_all()
 
     def _mark_dirty(self, uuid: str | None) -> None:
@@ -315,16 +314,18 @@ class Connection:
             or self._all_dirty
             or self._dirty
             or self._must_find_started
-            or self._loss_reason
+            or self._close_reason is not None
             or self._answered
         )
 
     def _work(self) -> None:
         with self._wake:
-            lost = self._loss_reason
-            self._loss_reason = ""
-        if lost:
-            self._fail(lost)
+            reason = self._close_reason
+            self._close_reason = None
+        if reason is not None:
+            # libvirtd may be restarting, or the host shutting down. The problem monitor warns if it lasts.
+            level = logging.INFO if reason == libvirt.VIR_CONNECT_CLOSE_REASON_EOF else logging.WARNING
+            self._fail(_CLOSE_REASONS.get(reason, "the connection was lost"), level)
             return
         if self._connection is None:
             self._connect()
@@ -394,11 +395,9 @@ class Connection:
         self.attempted.set()
         LOG.info("connected to libvirt at %s", self.uri)
 
-    def _fail(self, why: str) -> None:
+    def _fail(self, why: str, level: int = logging.WARNING) -> None:
         self.failure = why
         if not self.cache.silent:
-            # libvirtd may be restarting, or the host shutting down. The problem monitor warns if it lasts.
-            level = logging.INFO if why == _CLOSED_BY_LIBVIRT else logging.WARNING
             LOG.log(level, "libvirt at %s: %s", self.uri, why)
         self._disconnect()
         self._publish(
@@ -426,7 +425,7 @@ class Connection:
             except libvirt.libvirtError as error:
                 LOG.debug("libvirt at %s: %s", self.uri, error)
         with self._wake:
-            self._loss_reason = ""
+            self._close_reason = None
 
     def _publish(self, state: LibvirtState, *, force_notify: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.
