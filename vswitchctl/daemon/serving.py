@@ -34,7 +34,6 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
-from vswitchctl.features.lan.elector import Elector
 from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.hosts.membership.runtime import start_membership
 from vswitchctl.http_server.limits import limits_of
@@ -49,6 +48,7 @@ from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext,
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.reconcile.workers import DatabaseWorker
+from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
 from vswitchctl.vms.migration.arrived_vms import ArrivedVms
 from vswitchctl.vms.migration.coordinator import MigrationCoordinator
@@ -150,8 +150,8 @@ def serve_api(
             notifier.subscribe(worker.wake)
         worker.start()
     for worker in workers:
-        if isinstance(worker, Elector):  # The stack runs this before it closes any worker.
-            stack.callback(worker.settle)
+        if isinstance(worker, Worker):  # The stack runs its last callbacks first.
+            stack.callback(worker.prepare_exit)
     if started_by_systemd():  # The service has started the timer of the backups.
         with suppress(OSError):  # A full run directory must not keep the daemon from starting.
             expect_backups(settings)

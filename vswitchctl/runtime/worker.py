@@ -70,6 +70,9 @@ class Worker:
             self._is_requested = True
             self._changed.notify()
 
+    def prepare_exit(self) -> None:
+        """Complete what needs the other workers. The daemon calls this before it closes any of them."""
+
     def close(self) -> None:
         """Stop the background thread, and wait for a running task to finish."""
         self.stop()

@@ -158,7 +158,7 @@ class Elector(PassWorker):
         self._is_first_update = True
         self._changed_at = -inf
 
-    def settle(self) -> None:
+    def prepare_exit(self) -> None:
         """Stop electing, and give the other workers time to complete a takeover that has just begun.
 
         The former host yields as soon as it hears this one, so a gateway that is not announced is down.
