@@ -187,11 +187,11 @@ class SettingRunner(Watcher):
         with self._lock:
             self._is_in_pass = True
 
+    def hangs(self) -> None:
+        self._release_warnings()
+
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        with self._lock:
-            self._is_in_pass = False
-            for run in self._runs:
-                self._log_new_problems(run)
+        self._release_warnings()
         if after.stale:
             return
         drifted = [run for run in self._runs if run.setting.may_have_drifted(before, after, pass_changes)]
@@ -279,6 +279,12 @@ class SettingRunner(Watcher):
         if affects_status or _owned_problems(attempt, wanted) != _owned_problems(before, before.wanted):
             self._request_pass()
         self._scheduler.wake()
+
+    def _release_warnings(self) -> None:
+        with self._lock:
+            self._is_in_pass = False
+            for run in self._runs:
+                self._log_new_problems(run)
 
     def _log_new_problems(self, run: _Run) -> None:
         """Log the new problems of the last attempt, unless a pass is running. Hold the lock.

@@ -185,6 +185,20 @@ def test_a_failure_is_logged_unless_a_pass_has_deleted_its_item(host_with, caplo
     assert caplog.text.count("no such datapath") == len(remaining)
 
 
+def test_a_pass_that_hangs_hides_no_failure(host_with, caplog):
+    table = Table(a=1)
+    table.problems = {"a": Problem("in-sync", "no such datapath")}
+    table.may_apply.clear()
+    host = host_with(table)
+    host.reconcile()
+    host.runner.begins()
+    table.may_apply.set()
+    assert host.requested.wait(60)
+    assert "no such datapath" not in caplog.text
+    host.runner.hangs()
+    assert caplog.text.count("no such datapath") == 1
+
+
 def test_an_edit_is_not_failed_by_the_failure_of_an_earlier_generation(host_with):
     table = Table(a=1)
     table.problems = {"a": Problem("failed", "refused")}
