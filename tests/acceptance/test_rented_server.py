@@ -178,7 +178,7 @@ def test_a_vm_reaches_the_internet_and_is_reached(provider, hosts, firewall):
             text = re.sub(rf"(?m)^{line.partition(':')[0]}:.*", line, text)
         host.write("/root/topology.yaml", text)
         output = " ".join(host.run("vswitchctl apply /root/topology.yaml --yes 2>&1").split())
-        assert re.search(r"gained tcp 22 \(IPv6\): outside → vm1:\S+ also for VMs that join later", output)
+        assert "gained tcp 22 (IPv6): outside → vm1, also for VMs that join later" in output
         check_vm(host, vm)
         host.run("cd /var/tmp; apt install -y --reinstall ./" + package.name)
         host.wait_for_service()
