@@ -284,6 +284,7 @@ def test_what_a_rule_was_hit_by_outlasts_its_last_port_and_the_daemon_but_no_edi
         with server("web", 80):
             assert ask("client", WEB[0], 80) == "question"
             until(lambda: hits() >= 3, "a connection is counted")
+            appctl(stack, "revalidator/purge")  # The datapath may not have reported the last packets yet.
             before = hits()
             apply(unused)
             assert hits() == before
