@@ -61,13 +61,6 @@ def pings(source, address):
     return lambda lab: lab.succeeds("hv1", "ip", "netns", "exec", source, "ping", "-c1", "-W1", address)
 
 
-def pings_through_bond(lab):
-    """Ping twice, because plain Open vSwitch too can lose the first ping after a bond has given up LACP."""
-    ping = pings("desk", "10.9.0.254")
-    ping(lab)
-    return ping(lab)
-
-
 def path(source, destination):
     return BrokenPath((source, destination), ("lan", "--from", source, "--to", destination))
 
@@ -127,7 +120,7 @@ FAULTS = (
         "a bond gets no LACP",
         run("hv1", "ovs-vsctl del-port lag -- add-port tor p-wan0 -- add-port tor p-wan1"),
         run("hv1", f"ovs-vsctl del-port p-wan0 -- del-port p-wan1 -- {ADD_LAG}"),
-        works=pings_through_bond,
+        works=pings("desk", "10.9.0.254"),
         breaks=False,
         kind="bond",
         host="hv1",
