@@ -61,6 +61,16 @@ def pings(source, address):
     return lambda lab: lab.succeeds("hv1", "ip", "netns", "exec", source, "ping", "-c1", "-W1", address)
 
 
+def pings_through_bond(lab):
+    """Ping once, without the flows that the datapath has cached from before a fallback.
+
+    Until LACP times out, the switch can flood a frame of desk back into the bond, where the bond's bridge then
+    learns desk's address. The request corrects that, but its reply is faster than the revalidation.
+    """
+    lab.run("hv1", "ovs-appctl", "revalidator/purge")
+    return pings("desk", "10.9.0.254")(lab)
+
+
 def path(source, destination):
     return BrokenPath((source, destination), ("lan", "--from", source, "--to", destination))
 
@@ -120,7 +130,7 @@ FAULTS = (
         "a bond gets no LACP",
         run("hv1", "ovs-vsctl del-port lag -- add-port tor p-wan0 -- add-port tor p-wan1"),
         run("hv1", f"ovs-vsctl del-port p-wan0 -- del-port p-wan1 -- {ADD_LAG}"),
-        works=pings("desk", "10.9.0.254"),
+        works=pings_through_bond,
         breaks=False,
         kind="bond",
         host="hv1",
