@@ -64,8 +64,8 @@ def pings(source, address):
 def pings_through_bond(lab):
     """Ping once, without the flows that the datapath has cached from before a fallback.
 
-    Until LACP times out, the switch can flood a frame of desk back into the bond, where the bond's bridge then
-    learns desk's address. The request corrects that, but its reply is faster than the revalidation.
+    Until LACP times out, the switch can flood a frame of desk back into the bond, where the bond's bridge
+    then learns desk's address. The request corrects that, but its reply is faster than the revalidation.
     """
     lab.run("hv1", "ovs-appctl", "revalidator/purge")
     return pings("desk", "10.9.0.254")(lab)
