@@ -82,12 +82,11 @@ def swap(lab: GuestLab, moved: str, native: str) -> None:
 @pytest.mark.parametrize(
     "old_hosts", [(), ("hv1",), ("hv2", "hv3")], ids=["one_release", "old_source", "old_destination"]
 )
-def test_an_evacuated_vm_follows_changes_at_once(lab: GuestLab, old_hosts: tuple[str, ...]) -> None:
+def test_an_evacuated_vm_follows_changes_at_once(lab: GuestLab) -> None:
     lab.virsh("hv1", "migrate-setmaxdowntime", "moved", "5000")  # See `GuestLab.migrate_command`.
     lab.run("hv1", "vswitchctl", "evacuate", "hv1", "--to", "hv2")
-    if "hv1" not in old_hosts:  # Allowance for 0.11.0: it repeats the migration after such a swap.
-        swap(lab, SECOND, FIRST)
-        swap(lab, FIRST, SECOND)
+    swap(lab, SECOND, FIRST)
+    swap(lab, FIRST, SECOND)
 
     assert "is safe to switch off" in lab.run("hv2", "vswitchctl", "cluster", "maintenance", "hv1")
     lab.ok("fail", "shutdown", "hv1")
@@ -102,5 +101,4 @@ def test_an_evacuated_vm_follows_changes_at_once(lab: GuestLab, old_hosts: tuple
 
     migrations = json.loads(lab.run("hv2", "vswitchctl", "migrations", "--json"))
     assert [migration["outcome"] for migration in migrations] == ["finished"]
-    if "hv2" not in old_hosts:  # Allowance for 0.11.0: it warns of the locks of hv1 until its late seal.
-        assert "claim is refused" not in lab.output("hv2", "vswitchctl", "doctor")
+    assert "claim is refused" not in lab.output("hv2", "vswitchctl", "doctor")

@@ -44,7 +44,7 @@ def test_a_stopped_daemon_sends_nothing_but_the_previous_release_does(pair: Lab,
     pair.run("hv2", "env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl", "up")
     until(lambda: pair.in_sync("hv2"), "hv2 is in sync")
     assert unsent_pairs(pair, "hv1") == {}
-    # The previous release takes only 128 pairs at a time, from a host as from a client.
+    # More than 128 pairs begin with a quick round, which the previous release must take too.
     site = encrypted_site(encryption="none")
     for number in range(10, 21):
         interface = {"network": "web", "ip": f"10.1.0.{number}/24", "acls": "mute"}

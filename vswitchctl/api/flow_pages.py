@@ -189,11 +189,7 @@ class _FlowFanOut:
     def _parse_reply(self, host: str, reply: Future[Reply]) -> Flows:
         """Wait for another host's reply, and return the flows in the reply."""
         response = reply.result()
-        views: Iterator[FlowView] = map(FlowView.model_validate_json, response.lines())
-        # Allowance for 0.11.0: its words can name the networks and the ports of other tenants.
-        if self._question.tenant and self._peers.known()[host].version.startswith("0.11."):
-            views = (view.model_copy(update={"words": f"{view.match} → {view.actions}"}) for view in views)
-        return Flows(views, response.cursor)
+        return Flows(map(FlowView.model_validate_json, response.lines()), response.cursor)
 
 
 def cursor_of(host: str, place: FlowPlace | None) -> str:

@@ -49,8 +49,7 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
 
 def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
     mark = "+" if line.gained else "-"
-    traffic = line.summary or ", ".join(line.traffic)  # Allowance for 0.11.0: it sends no summary.
-    yield f"  {mark} {traffic}: {pairs_text(line)}"
+    yield f"  {mark} {line.summary}: {pairs_text(line)}"
     yield (
         f"      {_format_reason(line.reason, line.line)}; before: "
         f"{_format_reason(line.before, line.before_line)}"

@@ -44,7 +44,7 @@ def finding_lines(
     texts: Iterable[str], details: Sequence[Finding | DocumentFindingView], *, verbose: bool
 ) -> list[str]:
     """Return the lines for the warnings about a file, given the text and the fields of each."""
-    if verbose or not details:  # Allowance for 0.11.0: its plans have only the texts.
+    if verbose:
         return list(texts)
     groups = group_by_kind(zip(details, texts, strict=True), lambda pair: _kind(pair[0]))
     return [one_line(text, [_place(other) for other, _ in others]) for (_, text), *others in groups]

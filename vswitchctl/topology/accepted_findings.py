@@ -20,8 +20,8 @@ def without_accepted(findings: Iterable[Finding], plan: PlanView) -> tuple[Findi
     anywhere = {facts for _, facts in exact} - set(map(_identify, plan.warning_details))
 
     def is_accepted(finding: Finding) -> bool:
-        identities = _identify(finding), finding.message  # Allowance for 0.11.0: its plans have no facts.
-        return any(facts in anywhere or (finding.path, facts) in exact for facts in identities)
+        facts = _identify(finding)
+        return facts in anywhere or (finding.path, facts) in exact
 
     return tuple(finding for finding in findings if not is_accepted(finding))
 

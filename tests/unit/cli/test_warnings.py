@@ -209,7 +209,7 @@ def modules(*names, kind="modules", found="modules are missing"):
         (modules("a", "b"), modules("b", found="other words"), "accepted"),
         (modules("a", "b"), modules("b", "c"), "changed"),
         (modules("a"), modules("a", kind="other"), "changed"),
-        # A host of release 0.11.0 states no facts.
+        # Without facts on both sides, the message decides.
         (warning("modules", "modules are missing"), modules("a"), "accepted"),
         (warning("modules", "other words"), modules("a"), "changed"),
         (modules("a"), warning("modules", "modules are missing"), "accepted"),

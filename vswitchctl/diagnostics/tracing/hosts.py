@@ -120,8 +120,7 @@ class Hosts:
         """Map the datapath ports of a controller's bridge to OpenFlow ports, if a trace may enter it."""
         host = self.host_of(bridge)
         if host not in self._datapath_ports and self._flows is not None:
-            with suppress(UserError):  # Allowance for 0.11.0: its daemon refuses this command.
-                self._datapath_ports[host] = parse_ports(self.appctl(bridge, "dpif/show"))
+            self._datapath_ports[host] = parse_ports(self.appctl(bridge, "dpif/show"))
         ports = self._datapath_ports.get(host, {})
         return {number: port for (_, number), (owner, _, port) in ports.items() if owner == bridge}
 

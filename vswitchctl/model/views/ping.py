@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final, Literal, Self
 
 from pydantic import Field, model_validator
 
-from vswitchctl.errors import UserError
 from vswitchctl.model.views.common import RequestBody, View
 
 MAX_PINGS: Final = 16384
@@ -99,20 +97,3 @@ class PingView(View):
 
     topology: str
     results: tuple[PingResult, ...]
-
-
-def send_to_any_release(send: Callable[[PingRequest], PingView], request: PingRequest) -> PingView:
-    """Send a request, and if the daemon refuses it, send it again in batches."""
-    # Allowance for 0.11.0: its daemon takes only one batch, and refuses the field `quick` from a client.
-    try:
-        return send(request)
-    except UserError:
-        if len(request.pairs) <= BATCH and not request.quick:
-            raise
-    results: list[PingResult] = []
-    for start in range(0, len(request.pairs), BATCH):
-        view = send(
-            request.model_copy(update={"pairs": request.pairs[start : start + BATCH], "quick": False})
-        )
-        results += view.results
-    return PingView(topology=view.topology, results=tuple(results))

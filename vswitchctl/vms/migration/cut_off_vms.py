@@ -46,9 +46,7 @@ def _running_interfaces(health: Sequence[HealthView]) -> dict[tuple[str, str], l
     """Return the interfaces of the running VMs by their host and topology."""
     interfaces = defaultdict[tuple[str, str], list[str]](list)
     for view in health:
-        # Allowance for 0.11.0: its reports have no condition, and these words can no longer change there.
-        is_new = view.condition == JUST_STARTED.condition or view.reason.endswith("has just started")
-        is_running = view.health is not Health.INACTIVE or is_new
+        is_running = view.health is not Health.INACTIVE or view.condition == JUST_STARTED.condition
         if view.kind == "vm-interface" and view.name and is_running:
             interfaces[view.host, view.topology].append(view.name)
     return interfaces

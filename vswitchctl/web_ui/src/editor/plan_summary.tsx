@@ -240,7 +240,7 @@ function unmatchedEntry({ name, used_by: uses, suggestion }: Schemas["UnmatchedN
 function ruleEntry(line: Schemas["ImpactLine"], topology: string) {
   return (
     <>
-      {trafficEntry(trafficOfLine(line), topology)}
+      {trafficEntry({ ...line, traffic: line.summary }, topology)}
       <div>
         Now: {line.before}
         {citeLine(line.before_line)}
@@ -261,9 +261,4 @@ function deviceEntry({ action, kind, name, host, reason }: Schemas["ChangeView"]
       {cite(reason)}
     </>
   );
-}
-
-function trafficOfLine(line: Schemas["ImpactLine"]): Traffic {
-  // Allowance for 0.11.0: it sends no summary.
-  return { ...line, traffic: line.summary || line.traffic.join(", ") };
 }

@@ -30,7 +30,7 @@ const WARNING_KINDS = /\.(failed|lost|refused|expired|exhausted|duplicate|found|
 /** The steps by which a host carries out a change. The event "topology.applied" reports the result. */
 const INTERNAL_KINDS = /^(operation\.(begun|step|ended)|(link|bridge|port)\.(made|plugged|gone))$/;
 
-// Allowance for 0.11.0: its openings have the kind "operation.step", so only the entity identifies them all.
+// Saved openings of older releases have the kind "operation.step", so only the entity identifies them all.
 const isOpening = ({ entity }: HostEvent) => entity === "outside";
 
 const isInternal = (event: HostEvent) => INTERNAL_KINDS.test(event.kind) && !isOpening(event);
