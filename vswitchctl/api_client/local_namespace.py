@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from vswitchctl.api_client.client import Client
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.shell_words import shell_command
 
 _KINDS = ("namespace", "tun")
 
@@ -34,7 +35,8 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
     if not named:
         raise NotFound(f"there is no node '{name}'", "to list the nodes, run: vswitchctl show nodes")
     if named[0]["kind"] == "vm":
-        raise UserError(f"'{name}' is a VM", f"use ssh, or on its host: virsh console {named[0]['domain']}")
+        console = shell_command("virsh console", named[0]["domain"])
+        raise UserError(f"'{name}' is a VM", f"use ssh, or on its host: {console}")
     raise UserError(f"the {named[0]['kind']} '{name}' has no namespace", "run the command on the host itself")
 
 

@@ -17,6 +17,7 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
 from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.shell_words import shell_word
 from vswitchctl.starter.request import (
     Request,
     Template,
@@ -251,7 +252,7 @@ def _check_lines(proposal: Proposal) -> Iterator[str]:
 def _next_steps(proposal: Proposal, file: Path) -> Iterator[str]:
     from vswitchctl.starter.templates import network_names
 
-    path = init_files.shell_word(file)
+    path = shell_word(file)
     yield from ("", "Then run these commands as root:")
     yield "  vswitchctl up    # Skip this command if the daemon is already running."
     yield f"  vswitchctl plan {path}"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 from vswitchctl.starter.request import Template
 
 
@@ -84,8 +84,3 @@ def write_schema(file: Path, *, force: bool) -> str:
             "the topology file."
         )
     return ""
-
-
-def shell_word(file: Path) -> str:
-    """Quote a path for the shell. Prefix './' if the path begins with '-' and would look like an option."""
-    return shlex.quote(f"./{file}" if str(file).startswith("-") else str(file))

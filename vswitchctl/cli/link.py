@@ -12,6 +12,7 @@ from vswitchctl.cli.common.context import JsonOption, YesOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_json, print_text, require_consent, warning_line
 from vswitchctl.cli.common.topology_argument import only_topology
+from vswitchctl.shell_words import shell_word
 
 BridgeArgument = Annotated[
     str,
@@ -76,7 +77,7 @@ def down(
         option = "" if number == 1 else f" --number {number}"
         print_text(
             f"Link {view.name} of topology {view.topology} is held down. To end the rehearsal, run: "
-            f"vswitchctl link up {bridge} {peer}{option} --topology {view.topology}"
+            f"vswitchctl link up {shell_word(bridge)} {shell_word(peer)}{option} --topology {view.topology}"
         )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -23,6 +22,7 @@ from vswitchctl.cli.vm_address import choose_address
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.warning_kinds import group_by_kind, one_line
+from vswitchctl.shell_words import shell_command
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -188,8 +188,8 @@ def attach(
 
     from vswitchctl.model.views.vms import NicRequest
 
-    virsh = ["virsh", "attach-interface", domain, "network", mac, "--model", model, "--persistent"]
-    _refuse_name(mac, f"to connect the VM to a network of that name, use: {shlex.join(virsh)}")
+    virsh = shell_command("virsh attach-interface", domain, "network", mac, model=model, persistent=True)
+    _refuse_name(mac, f"to connect the VM to a network of that name, use: {virsh}")
     try:
         request = NicRequest(mac=mac, model=model, config=config)
     except ValidationError as error:

@@ -16,6 +16,7 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.distribution import saved_ruleset
 from vswitchctl.drivers.firewall_chains import VERSIONS_OF_FAMILY, Chain, find_dropping_chains
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, NFPROTO_IPV4, has_chain, has_table
+from vswitchctl.shell_words import shell_command, shell_word
 
 Firewall = Literal["ufw", "firewalld", "Docker"]
 
@@ -121,13 +122,13 @@ def bridge_remedy(firewalls: list[Firewall], bridge: str, versions: list[int]) -
     options = [
         f"--new-zone={zone}",
         f"--zone={zone} --add-forward",
-        f"--zone={zone} --change-interface={bridge}",
+        f"--zone={zone} --change-interface={shell_word(bridge)}",
     ]
     by_firewall: dict[Firewall, Remedy] = {
-        "ufw": _ufw([f"ufw route allow in on {bridge} out on {bridge}"]),
+        "ufw": _ufw([f"ufw route allow in on {shell_word(bridge)} out on {shell_word(bridge)}"]),
         "firewalld": _firewalld(options, f"--delete-zone={zone}"),
     }
-    rule = _Rule(f'iifname "{bridge}" oifname "{bridge}"', f"-i {bridge} -o {bridge}")
+    rule = _Rule(f'iifname "{bridge}" oifname "{bridge}"', f"-i {shell_word(bridge)} -o {shell_word(bridge)}")
     return _forwarding_remedy(firewalls, by_firewall, [rule], versions, docker_versions=versions)
 
 
@@ -222,4 +223,4 @@ def _accept_in(chain: Chain, rules: list[_Rule]) -> Remedy:
         f"To keep the change after a reboot, begin the chain '{chain}' in {saved_ruleset()} with {quoted}. "
         "To undo it, reload that file without them."
     )
-    return Remedy([f"nft 'insert rule {chain} {line}'" for line in lines], [note])
+    return Remedy([shell_command("nft", f"insert rule {chain} {line}") for line in lines], [note])

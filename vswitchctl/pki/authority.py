@@ -34,6 +34,7 @@ from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private, write_private
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.settings import Settings
+from vswitchctl.shell_words import shell_word
 
 
 def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
@@ -277,7 +278,7 @@ def subject_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
 
 def address_options(host: str, names: Iterable[str]) -> str:
     """Format certificate names as --address options for the command `vswitchctl pki issue HOST`."""
-    return "".join(f" --address {name}" for name in names if name not in (host, *LOOPBACK_NAMES))
+    return "".join(f" --address {shell_word(name)}" for name in names if name not in (host, *LOOPBACK_NAMES))
 
 
 def common_name(certificate: x509.Certificate) -> str:
@@ -299,9 +300,9 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
         host = names[0]
         flags = address_options(host, names)
         remedy = (
-            f"on the host that has the CA key, run 'VSWITCHCTL_PKI_DIR={directory.path} vswitchctl pki "
-            f"issue {host}{flags}'. Then copy the archive {host}.tar to host {host}, and unpack it into the "
-            f"directory {directory.path}"
+            f"on the host that has the CA key, run 'VSWITCHCTL_PKI_DIR={shell_word(directory.path)} "
+            f"vswitchctl pki issue {shell_word(host)}{flags}'. Then copy the archive {host}.tar to host "
+            f"{host}, and unpack it into the directory {directory.path}"
         )
     check_private(directory.ca_key, "the CA key", remedy)
     try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
@@ -16,6 +15,7 @@ from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.acl import Rule
@@ -93,7 +93,7 @@ def add(
         raise UserError(
             "a rule has either --from or --to, because its other end is every interface with the ACL",
             f"find the ACL of {to} with 'vswitchctl show interfaces', and use: vswitchctl acl add ACL "
-            f"--from {shlex.quote(source)} --tcp {tcp or 'PORTS'} --action allow|deny",
+            f"--from {shell_word(source)} --tcp {shell_word(tcp or 'PORTS')} --action allow|deny",
         )
     if source is None and to is None:
         raise UserError(

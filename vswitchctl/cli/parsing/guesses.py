@@ -11,6 +11,7 @@ from typing import Final
 
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 
 LIST_VERBS: Final = ("list", "ls")
 SHOW_VERBS: Final = ("show", "get", "describe", "inspect", "info")
@@ -217,7 +218,7 @@ def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collectio
     if not is_topology_command and verb not in (*CREATE_VERBS, *DELETE_VERBS):
         return ["show", plural, *rest]
     if is_topology_command:
-        advice = f"use: vswitchctl {' '.join(rest)}"
+        advice = "use: vswitchctl " + " ".join(map(shell_word, rest))
     elif plural == "topologies" and verb in DELETE_VERBS:
         advice = _DESTROY
     else:

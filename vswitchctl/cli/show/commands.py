@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 import typer
 
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 
 
 class Command(NamedTuple):
@@ -41,8 +42,9 @@ def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str
         raise UserError(
             f"'{name}' is not an entity path such as nodes/web1",
             (
-                f"to list the events of a node, run 'vswitchctl show events nodes/{name}'. To list one "
-                f"kind of event, run: vswitchctl events --kind {name}"
+                f"to list the events of a node, run 'vswitchctl show events nodes/{shell_word(name)}'. "
+                "To list one "
+                f"kind of event, run: vswitchctl events --kind {shell_word(name)}"
             ),
         )
     command = COMMANDS[plural]

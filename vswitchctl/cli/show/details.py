@@ -13,6 +13,7 @@ from vswitchctl.cli.show.tables import health_of, json_of, print_objects
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import entity_id
 from vswitchctl.runtime.differences import without_keys
+from vswitchctl.shell_words import shell_command
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -91,8 +92,8 @@ def _command_for(match: Match) -> str:
     name = getattr(view, "uuid", "") or CATALOG[match.plural].primary_name(view)
     prefix = f"{view.topology}/" if getattr(view, "topology", "") else ""
     is_per_host = match.plural in ("vms", "bridges", "ports", "links")
-    host_option = f" --host {view.host}" if is_per_host and view.host else ""
-    return f"vswitchctl show {match.plural} {prefix}{name}{host_option}"
+    host = view.host if is_per_host else ""
+    return shell_command(f"vswitchctl show {match.plural}", f"{prefix}{name}", host=host)
 
 
 def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:

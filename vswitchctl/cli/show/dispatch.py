@@ -19,6 +19,7 @@ from vswitchctl.cli.show.nouns import NOUNS
 from vswitchctl.cli.show.tables import json_of, print_objects
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.entity_id import Section, split_entity
+from vswitchctl.shell_words import shell_word
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
@@ -123,7 +124,7 @@ def _not_found_error(site: Site, plural: str, views: Sequence[Any], name: str) -
     noun = CATALOG[plural]
     belongs_to_topologies = plural != "tokens"
     if belongs_to_topologies and (name in applied_names(site.client) or is_file(name)):
-        remedy = f"to select a topology, run: vswitchctl show {plural} --topology {name}"
+        remedy = f"to select a topology, run: vswitchctl show {plural} --topology {shell_word(name)}"
     elif noun.is_table and _is_address(name):
         remedy = f"to list all rows, run: vswitchctl show {plural}"
     else:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.shell_words import shell_command
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.noun import Noun
@@ -34,7 +35,7 @@ def similar_noun(word: str) -> str | None:
 def unknown_noun(word: str, name: str | None) -> UserError:
     """Return the error for an unknown object type."""
     if name in NOUNS:
-        remedy = f"give the kind of object first: vswitchctl show {name} {word}"
+        remedy = f"give the kind of object first: {shell_command('vswitchctl show', name, word)}"
     else:
         similar = similar_noun(word)
         remedy = f"did you mean '{similar}'?" if similar else advise_on_task([word]) or ALL_NOUNS

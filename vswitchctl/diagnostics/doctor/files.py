@@ -13,6 +13,7 @@ from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.health import Health
+from vswitchctl.shell_words import shell_word
 
 NON_OWNER_WRITE_BITS = 0o022
 NON_OWNER_READ_BITS = 0o044
@@ -43,7 +44,7 @@ def _check_permissions(file: FileFact) -> Fault | None:
             check="permissions",
             severity=Health.DOWN,
             reason=f"{file.path} belongs to user {file.uid}",
-            remedy=f"change the owner: chown root {file.path}",
+            remedy=f"change the owner: chown root {shell_word(file.path)}",
         )
     # Warn if users other than root can read a database file.
     # A readable socket is harmless, because connecting to it requires write permission (unix(7)).
@@ -61,6 +62,6 @@ def _check_permissions(file: FileFact) -> Fault | None:
         check="permissions",
         severity=severity,
         reason=f"users other than root can {access} the {file.kind} {file.path} (mode {mode:04o})",
-        remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {file.path}",
+        remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {shell_word(file.path)}",
         concern=concerning(access, file.path, extent=bool(mode & stat.S_IROTH)),
     )

@@ -14,6 +14,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts, MirrorFact
 from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.plurals import counted
+from vswitchctl.shell_words import shell_word
 
 _fault = partial(Fault, area="foreign", severity=Health.DEGRADED)
 
@@ -46,14 +47,15 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
             yield _fault(
                 check="ports",
                 reason=f"port {foreign.name} on bridge {foreign.detail} is not managed by vswitchctl",
-                remedy=f"if you do not need the port, run: ovs-vsctl del-port {foreign.name}",
+                remedy=f"if you do not need the port, run: ovs-vsctl del-port {shell_word(foreign.name)}",
                 concern=concerning("port", foreign.name, foreign.detail),
             )
         elif foreign.kind == "sflow":
             yield _fault(
                 check="sFlow",
                 reason=f"bridge {foreign.name} has sFlow settings that vswitchctl did not create",
-                remedy=f"if you do not need these settings, run: ovs-vsctl clear Bridge {foreign.name} sflow",
+                remedy="if you do not need these settings, run: "
+                f"ovs-vsctl clear Bridge {shell_word(foreign.name)} sflow",
                 concern=concerning("bridge", foreign.name),
             )
         elif foreign.kind == "qos":
@@ -62,7 +64,8 @@ def _check_ports_and_qos(facts: HostFacts) -> Iterator[Fault]:
                 reason=(
                     f"port {foreign.name} has a QoS record that vswitchctl did not create: {foreign.detail}"
                 ),
-                remedy=f"if you do not need that QoS record, run: ovs-vsctl clear Port {foreign.name} qos",
+                remedy="if you do not need that QoS record, run: "
+                f"ovs-vsctl clear Port {shell_word(foreign.name)} qos",
                 concern=concerning("port", foreign.name),
             )
 
@@ -78,7 +81,8 @@ def _check_mirrors(facts: HostFacts) -> Iterator[Fault]:
             reason=effect.description,
             # Purge the datapath flows, or Open vSwitch 3.1 keeps using the deleted mirror.
             remedy="remove the mirror and the cached datapath flows: "
-            f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
+            f"ovs-vsctl remove Bridge {shell_word(mirror.bridge)} mirrors {mirror.uuid} && "
+            "ovs-appctl revalidator/purge",
             topology=owner.topology if owner else "",
             entity=owner.entity if owner else "",
             source=stored.source(owner.entity) if stored and owner else None,
@@ -162,6 +166,6 @@ def _check_tc_filters(facts: HostFacts) -> Iterator[Fault]:
                 f"device {device} has tc ingress filters, which process packets before Open vSwitch "
                 "receives them"
             ),
-            remedy=f"to list the filters, run: tc filter show dev {device} ingress",
+            remedy=f"to list the filters, run: tc filter show dev {shell_word(device)} ingress",
             concern=concerning("device", device),
         )

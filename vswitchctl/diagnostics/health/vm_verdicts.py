@@ -10,6 +10,7 @@ from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface, Ref
 from vswitchctl.diagnostics.health.vm_own_address import describe_assignment
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
+from vswitchctl.shell_words import shell_command
 
 _ALL_IP_VERSIONS = 0
 """This value of `Verdict.ip_version` says that a fault is not limited to IPv4 or IPv6."""
@@ -87,7 +88,7 @@ def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
         Health.DOWN,
         f"$vm has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
         "Correct the MAC address in the topology file, or attach the NIC: "
-        f"vswitchctl vm attach {domain.name} {expected.mac}",
+        + shell_command("vswitchctl vm attach", domain.name, expected.mac),
         condition="no-nic",
     )
 
@@ -103,7 +104,7 @@ def judge_nic(
         return Verdict(
             Health.DOWN,
             f"$vm has a NIC ({nic.mac}) whose link is set to down",
-            f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
+            f"Set the link up: {shell_command('virsh domif-setlink', vm, nic.mac, 'up')}",
             condition="link-down",
         )
     # For a NIC in the topology file, the file wins over the VM's XML. A different network in the XML is

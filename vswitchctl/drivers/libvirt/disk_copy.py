@@ -20,6 +20,7 @@ from vswitchctl.drivers.libvirt.local_vm_state import SHARED_POOLS, Pools
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.shell_words import shell_command
 
 LOG = logging.getLogger(__name__)
 
@@ -128,8 +129,8 @@ def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:
         raise UserError(
             f"cannot copy disk {target}, because the destination host has no storage pool for "
             f"{directory}: {error}",
-            f"on the destination host, run: virsh pool-create-as {name or 'NAME'} dir "
-            f"--target {directory} --build",
+            "on the destination host, run: "
+            + shell_command("virsh pool-create-as", name or "NAME", "dir", target=directory, build=True),
         ) from error
     if xml.read(pool.XMLDesc()).get("type") in SHARED_POOLS:
         raise UserError(

@@ -16,6 +16,7 @@ from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.vms import Belonging
 from vswitchctl.runtime.grouping import without_duplicates
+from vswitchctl.shell_words import shell_command
 
 SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi", "iscsi-direct", "vstorage"})
 """The types of libvirt storage pools whose volumes other hosts can also access."""
@@ -55,8 +56,8 @@ def find_local_items(domain: Any, destination: Callable[[], Any]) -> tuple[Local
         raise UserError(
             f"domain '{domain.name()}' has snapshots, and libvirt cannot migrate snapshots to another host",
             (
-                f"list the snapshots with 'virsh snapshot-list {domain.name()}', and delete them with "
-                "'virsh snapshot-delete --metadata'"
+                "delete the snapshots with 'virsh snapshot-delete --metadata'. To list them, run: "
+                + shell_command("virsh snapshot-list", domain.name())
             ),
         )
     items = [LocalItem("checkpoints", f"checkpoint {item.getName()}") for item in _checkpoints(domain)]
@@ -68,7 +69,8 @@ def find_local_items(domain: Any, destination: Callable[[], Any]) -> tuple[Local
                 f"domain '{domain.name()}' has a saved memory image on this host, and libvirt cannot "
                 "migrate that image"
             ),
-            f"start the VM, or discard the saved memory image: virsh managedsave-remove {domain.name()}",
+            "start the VM, or discard the saved memory image: "
+            + shell_command("virsh managedsave-remove", domain.name()),
         )
     root = xml.read(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     pools = Pools(domain.connect())

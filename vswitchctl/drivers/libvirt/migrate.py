@@ -25,6 +25,7 @@ from vswitchctl.drivers.libvirt.migration_job import MigrationJob
 from vswitchctl.drivers.libvirt.migration_ports import check_memory_ports, find_libvirt_problem
 from vswitchctl.errors import Aborted, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
+from vswitchctl.shell_words import shell_command, shell_word
 
 
 class _Destination:
@@ -123,7 +124,7 @@ def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: s
             ),
             (
                 "rename one of the two domains. If the domain on the destination is an old copy, delete "
-                f"the copy: virsh -c {uri} undefine --keep-nvram {name}"
+                "the copy: " + shell_command(f"virsh -c {shell_word(uri)} undefine --keep-nvram", name)
             ),
         )
 
@@ -145,7 +146,8 @@ def undefine(domain: Any, name: str, belongings: tuple[LocalItem, ...]) -> list[
         notes.append(
             "the VM is still defined on the source host, because libvirt could not delete the old "
             f"definition ({error}). Never start the VM on both hosts. To delete the old definition, run "
-            f"this command on the source host: virsh undefine {name} --keep-nvram --keep-tpm"
+            "this command on the source host: "
+            + shell_command("virsh undefine", name, keep_nvram=True, keep_tpm=True)
         )
     return notes
 
@@ -161,7 +163,7 @@ def _enable_autostart(destination: _Destination, name: str, uuid: str) -> list[s
         return [
             (
                 f"cannot enable autostart for the VM on the destination host: {error}; on the destination "
-                f"host, run: virsh autostart {name}"
+                f"host, run: {shell_command('virsh autostart', name)}"
             )
         ]
     return []

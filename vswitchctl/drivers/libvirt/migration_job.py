@@ -14,6 +14,7 @@ from vswitchctl.errors import Aborted, Unreachable, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.shell_words import shell_command, shell_word
 
 PROGRESS_SECONDS: Final = 0.25
 """The migration's progress is polled at this interval in seconds, because libvirt has no progress event."""
@@ -230,11 +231,9 @@ def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
     """
     options = " --tls" if request.tls else ""
     if request.transfer:
-        options += f" --migrateuri {request.transfer}"
-    return (
-        "virsh migrate --live --p2p --persistent --undefinesource --postcopy --postcopy-resume"
-        f"{options} {name} {uri}"
-    )
+        options += f" --migrateuri {shell_word(request.transfer)}"
+    resume = "virsh migrate --live --p2p --persistent --undefinesource --postcopy --postcopy-resume"
+    return shell_command(resume + options, name, uri)
 
 
 def abort(domain: Any) -> bool:

@@ -19,6 +19,7 @@ import libvirt
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, ManagedLibvirtNetwork, is_ours
+from vswitchctl.shell_words import shell_command
 
 
 def network_xml(network: ManagedLibvirtNetwork) -> str:
@@ -63,7 +64,7 @@ def name_conflict_error(name: str) -> Conflict:
         f"libvirt already has a network '{name}' that vswitchctl did not create",
         (
             "write 'libvirt: NAME' in the topology to give the network another name in libvirt, or delete "
-            f"the existing libvirt network: virsh net-undefine {name}"
+            f"the existing libvirt network: {shell_command('virsh net-undefine', name)}"
         ),
     )
 

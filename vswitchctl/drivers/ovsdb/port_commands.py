@@ -25,6 +25,7 @@ from vswitchctl.drivers.ovsdb.vifs import adopt_libvirt_port, restore_libvirt_po
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 from vswitchctl.runtime.differences import without_keys
+from vswitchctl.shell_words import shell_word
 
 
 class DeletePortCommand(ChangeCommand):
@@ -164,7 +165,7 @@ def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
                 "create, so the port gets no queues. A port can have only one QoS record. Without "
                 "queues, the guaranteed and maximum rates are not enforced"
             ),
-            f"if you do not need that QoS record, run: ovs-vsctl clear Port {row.name} qos",
+            f"if you do not need that QoS record, run: ovs-vsctl clear Port {shell_word(row.name)} qos",
         )
 
 

@@ -18,6 +18,7 @@ from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.shell_words import shell_word
 
 RESIZE_COMMANDS = {
     "netdev": "ovs-appctl dpctl/ct-set-maxconns SIZE",
@@ -41,7 +42,7 @@ def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, sourc
             "table, so new connections fail"
         ),
         remedy=(
-            f"list the connections with 'vswitchctl conns {end}'. Each interface is limited to a "
+            f"list the connections with 'vswitchctl conns {shell_word(end)}'. Each interface is limited to a "
             "fraction of the connection table. To allow more connections, choose a larger SIZE for "
             f"the table and run: {RESIZE_COMMANDS[datapath]}"
         ),

@@ -15,6 +15,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.views.health import Health
+from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.queries.vm_references import VmReference, vm_references
 from vswitchctl.topology.similar_names import list_some
 
@@ -74,9 +75,10 @@ def _clash_reason(reference: VmReference, holder: JoinedNic) -> str:
 
 def _clash_remedy(reference: VmReference, holder: JoinedNic) -> str:
     rival = reference.rivals[0]
+    rename = shell_command("virsh domrename", rival.domain, "NEW_NAME")
     return (
-        f"Shut down the duplicate domain and rename it on host {rival.host}: virsh domrename {rival.domain} "
-        "NEW_NAME. If you want vswitchctl to use the duplicate instead, rename or undefine the original "
+        f"Shut down the duplicate domain and rename it on host {rival.host}: {rename}. "
+        "If you want vswitchctl to use the duplicate instead, rename or undefine the original "
         f"domain on host {holder.host}."
     )
 

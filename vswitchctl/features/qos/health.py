@@ -11,6 +11,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.plurals import counted
+from vswitchctl.shell_words import shell_word
 
 _fault = partial(Fault, area="switch", check="queues")
 
@@ -28,7 +29,8 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
                 reason=(
                     f"port {device} has lost its queues, so its guaranteed and maximum rates are not enforced"
                 ),
-                remedy=f"to make the daemon create the queues again, run: ovs-vsctl clear Port {device} qos",
+                remedy="to make the daemon create the queues again, run: "
+                f"ovs-vsctl clear Port {shell_word(device)} qos",
             )
     if facts.queued and all(facts.queued.values()):
         yield _fault(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from vswitchctl.model.document.placement import is_switch
+from vswitchctl.shell_words import shell_word
 
 
 class LinkState(Enum):
@@ -22,7 +23,7 @@ class LinkState(Enum):
         """
         place = f"{'switch' if is_switch(host) else 'host'} {host}"
         if self is LinkState.DISABLED:
-            return f"On {place}, run: ip link set {device} up"
+            return f"On {place}, run: ip link set {shell_word(device)} up"
         if self is LinkState.MISSING:
             return f"List the devices of {place} with 'ip -br link', and correct the name in the topology."
         return f"Check the cable of device {device} on {place}, and check the port on the physical switch."

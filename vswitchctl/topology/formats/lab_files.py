@@ -6,9 +6,10 @@ The recognized formats are containerlab and netlab (YAML), GNS3 and MiniEdit (JS
 from __future__ import annotations
 
 import re
-import shlex
+from pathlib import PurePath
 from typing import Any, Final, Literal
 
+from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.formats.foreign_attributes import add_import_hint
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Source
 
@@ -106,7 +107,8 @@ def is_mininet_script(content: bytes, source: Source) -> bool:
     """Check whether a file imports Mininet. If so, report an error that names the right command."""
     if b"mininet" not in content or not _MININET_IMPORT.search(content):
         return False
-    remedy = f"convert it with: vswitchctl import mininet {shlex.quote(source.place.file)} --output lab.yaml"
+    command = shell_command("vswitchctl import mininet", PurePath(source.place.file), output="lab.yaml")
+    remedy = f"convert it with: {command}"
     source.error(0, (), "the file is a Mininet script", remedy)
     return True
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.formats.mininet_import.recording import Action, Recording
 from vswitchctl.topology.formats.mininet_import.remote_controllers import complete_address
 from vswitchctl.topology.formats.mininet_import.replay import Replay, changes_network, commands
@@ -25,7 +26,7 @@ def write_notes(recording: Recording, set_up: SetUp, replay: Replay, commands_fi
     for thing, owners in recording.omitted.items():
         yield _with_owners(f"not carried over: {thing}", owners)
     if commands_file:
-        yield from _about_the_script(set_up, replay, shlex.quote(commands_file))
+        yield from _about_the_script(set_up, replay, shell_word(Path(commands_file)))
     elif commands(replay.saved + replay.commented):
         yield "to get the commands and ARP entries of the hosts as a script, add --commands FILE"
     runs_programs = recording.stop.network == "stops" and replay.has_background_work
