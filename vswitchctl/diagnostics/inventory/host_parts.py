@@ -199,7 +199,7 @@ def with_active_hosts(router: RouterView, parts: Collection[PartView]) -> Router
     """Add the hosts that report themselves as the active gateway of one of the router's networks."""
     own_parts = [part for part in parts if part.topology == router.topology]
     active_hosts = {}
-    for network in (*router.networks, *router.connects, router.outside):
+    for network in (*router.networks, router.outside):
         hosts = sorted(part.host for part in own_parts if network in part.gateways)
         if hosts:
             active_hosts[network] = tuple(hosts)
