@@ -18,7 +18,8 @@ FINE = "name: fine\nnodes:\n  br-fine: {kind: bridge}\n"
 ODD = "name: odd\nnodes:\n  odd-one: {kind: bridge}\n"
 SAID = (
     "nodes/odd-one ({}:3): the userspace datapath of bridge 'odd-one' does not support the "
-    "action 'output:4294967045'. App 'demo' needs this feature in table 240 (error: OFPBAC_BAD_OUT_PORT)"
+    "action 'output:4294967045'. App 'demo' needs this feature in table 240 "
+    "(error: OFPET_BAD_ACTION(2) OFPBAC_BAD_OUT_PORT(4))"
 )
 REMEDY = "uninstall the package that provides app 'demo'"
 

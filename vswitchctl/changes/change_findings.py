@@ -11,8 +11,8 @@ from vswitchctl.topology.loading.marked_data import place_in
 from vswitchctl.topology.validate import finding_at
 
 _REMOVAL_REMEDY = (
-    "remove the node with 'vswitchctl node remove' and try again (the node was added with a command or "
-    "the API, and is not in the topology file)"
+    "remove the node with 'vswitchctl node remove' and try again, because it was added with a command or "
+    "the API, and is not in the topology file"
 )
 
 
@@ -47,6 +47,6 @@ def locate(issue: Issue, merged: Merged) -> Finding:
     if merged.node and merged.node not in topology.nodes:
         issue = issue._replace(remedy=f"remove this reference before you remove node '{merged.node}'")
     elif any(node in merged.kept for node, _ in ends):
-        separator = " Or " if issue.remedy.endswith("?") else "; or "
-        issue = issue._replace(remedy=separator.join(filter(None, (issue.remedy, _REMOVAL_REMEDY))))
+        remedy = f"{issue.remedy} (or {_REMOVAL_REMEDY})" if issue.remedy else _REMOVAL_REMEDY
+        issue = issue._replace(remedy=remedy)
     return finding_at(issue, place_in(merged.sources, topology, issue.path))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.model.warning_kinds import VALIDATION_PREFIX, group_by_kind, one_line, rank
+from vswitchctl.model.warning_kinds import group_by_kind, one_line, rank, warning_line
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.entities import DocumentFindingView
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 def new_warnings(view: PlanView, document: object = None, *, verbose: bool = False) -> list[str]:
     """Return a plan's warnings, except those that were printed while the file (`document`) was loaded."""
     texts = []
-    for warning, text in zip(view.warning_details, view.warnings, strict=True):
+    for warning in view.warning_details:
         if document is None or not warning.in_document:
-            texts.append((warning, text.removeprefix(VALIDATION_PREFIX)))
+            texts.append((warning, warning_line(warning, warning.hosts)))
     return _lines(texts, lambda warning: (warning.code, _kind(warning)), verbose)
 
 

@@ -41,6 +41,10 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 E = TypeVar("E", bound=BaseException)
 
 
+class HostUnreachable(Unreachable):
+    """Another host's daemon cannot be asked. The message names that host."""
+
+
 # Another host may be compromised, so each JSON document and each whole reply has a size limit.
 MAX_LINE_BYTES = 2**27
 MAX_REPLY_BYTES = 2**30

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final, Self
 
+from vswitchctl.cluster.daemons.api_errors import HostUnreachable
 from vswitchctl.drivers.port_probe import probe_port
-from vswitchctl.errors import Unreachable
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.runtime.time_scale import scaled
 
@@ -19,7 +19,7 @@ PROBE_TIMEOUT: Final = scaled(0.2)
 MAX_PORT: Final = 65535
 
 
-class PlannedAbsence(Unreachable):
+class PlannedAbsence(HostUnreachable):
     """A host that was safe to switch off accepts no connections. A result without it is still valid."""
 
     @classmethod

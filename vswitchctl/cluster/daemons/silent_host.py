@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from vswitchctl.cluster.daemons.api_errors import HostUnreachable
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def silent_host(host: str, error: VswitchctlError) -> HealthView:
     """Build the health report for a host whose daemon did not return a report of its own."""
+    prefix = "" if isinstance(error, HostUnreachable) else f"host {host} does not reply: "
     return HealthView(
         host=host,
         kind="host",
         name=host,
         health=Health.DOWN,
-        reason=error.message if host in error.message else f"host {host} does not reply: {error.message}",
+        reason=prefix + error.message,
         remedy=(
             f"Check that host {host} is running and that its management network works. Then check its "
             "daemon: systemctl status vswitchctl. If the host is permanently lost, remove the host "

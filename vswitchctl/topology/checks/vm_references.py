@@ -129,10 +129,5 @@ def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collecti
         network = next((name for name in in_libvirt if name in networks), next(iter(in_libvirt)))
         example = shown(f"{network}/{node}")
         hint = f"for a VM that joins a network through libvirt, write NETWORK/DOMAIN, such as {example}"
-        if not remedy:
-            remedy = hint
-        elif remedy.endswith("?"):
-            remedy = f"{remedy} Otherwise, {hint}"
-        else:
-            remedy = f"{remedy}. Alternatively, {hint}"
+        remedy = f"{remedy} ({hint})" if remedy else hint
     return Issue(path, f"unknown endpoint {shown(text)}", remedy)

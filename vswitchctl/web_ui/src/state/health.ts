@@ -117,9 +117,7 @@ function silentHostFaults(response: Response): HealthCheck[] {
       explained_by: [],
       networks: [],
       ports: [],
-      reason: reason.includes(host)
-        ? reason
-        : [`host ${host} does not reply`, reason].filter(Boolean).join(": "),
+      reason: reason ? `no report from host ${host}: ${reason}` : `host ${host} does not reply`,
       remedy: `Check that host ${host} and its daemon are running, and that the management network of the host works.`,
     }));
 }
