@@ -6,12 +6,27 @@ daemon's past, such as generations or events, or that changes its settings, need
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from fnmatch import fnmatchcase
 
 import pytest
 
+from tests.support.daemon.forked import IS_REAL_BY_REQUEST, REAL_STARTS
 from tests.support.daemon.stack import Stack, as_before, destroy_all, running, started
+
+FILES_WITH_REAL_STARTS = (
+    *("acceptance/*", "installation/*", "bench/*", "chaos/*"),
+    *("*upgrade*", "*release*", "*boot*", "*power*", "*quickstart*", "*/test_lab.py"),
+    *("system/test_restart.py", "system/test_supervision.py", "system/test_service_limits.py"),
+    *("system/test_late_switch.py", "system/test_garbage.py", "system/test_parallel_clients.py"),
+    "multihost/test_soak.py",
+)
+"""These tests concern the package, upgrades, the start or the memory of a daemon, so no daemon is forked.
+
+Forked daemons also share the seed of Python's hashes. The soak test must find hosts that disagree by it.
+"""
 
 
 class SharedDaemon:
@@ -73,12 +88,23 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 "with the fixture `shared`. Use `shared` for this test too, or move it to another file."
             )
     sharing_files = {item.path for item in items if shares_daemon(item)}
-    items.sort(key=lambda item: item.path not in sharing_files)
+    items.sort(key=lambda item: (item.path not in sharing_files, has_real_starts(item)))
+
+
+def has_real_starts(item: pytest.Item) -> bool:
+    path = item.nodeid.partition("::")[0]
+    is_listed = any(fnmatchcase(path, f"tests/{pattern}") for pattern in FILES_WITH_REAL_STARTS)
+    return IS_REAL_BY_REQUEST or is_listed
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Run the shared daemon only for the tests that use it, because two switches would collide."""
+    had_real_starts = os.environ.pop(REAL_STARTS, None) is not None
+    if has_real_starts(item):
+        os.environ[REAL_STARTS] = "yes"
     if daemon := item.session.stash.get(DAEMON, None):
+        if has_real_starts(item) and not had_real_starts:
+            daemon.stop()
         if shares_daemon(item):
             daemon.start()
         else:
