@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 
 FILE: Final = "/etc/vswitchctl/vswitchctl.conf"
 
@@ -45,7 +46,8 @@ def read() -> dict[str, str]:
         return {}
     except PermissionError as error:
         raise UserError(
-            f"cannot read {file}: {error.strerror}", f"to make the file readable, run: sudo chmod a+r {file}"
+            f"cannot read {file}: {error.strerror}",
+            f"to make the file readable, run: sudo chmod a+r {shell_word(file)}",
         ) from error
     except UnicodeDecodeError as error:
         raise UserError(

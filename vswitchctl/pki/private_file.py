@@ -7,6 +7,7 @@ import stat
 from pathlib import Path
 
 from vswitchctl.errors import UserError
+from vswitchctl.shell_words import shell_word
 
 
 def write_private(path: Path, content: bytes) -> None:
@@ -42,7 +43,7 @@ def check_private(path: Path, what: str, remedy: str = "") -> None:
     if mode & 0o077:
         raise UserError(
             f"other users can access {what} at {path}, because the file has mode {mode:04o}",
-            f"to restrict access, run: chmod 0600 {path}",
+            f"to restrict access, run: chmod 0600 {shell_word(path)}",
         )
     if status.st_uid != os.geteuid():
         raise UserError(
@@ -50,5 +51,5 @@ def check_private(path: Path, what: str, remedy: str = "") -> None:
                 f"the file {path} ({what}) belongs to user ID {status.st_uid}, but this process runs as "
                 f"user ID {os.geteuid()}"
             ),
-            f"to change the owner, run: chown {os.geteuid()} {path}",
+            f"to change the owner, run: chown {os.geteuid()} {shell_word(path)}",
         )
