@@ -97,12 +97,9 @@ def serve_api(
         record_event=journal.record,
     )
     coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
-    # The monitor and `host` need each other. The lambda runs only after all names have been assigned.
-    problem_monitor = ProblemMonitor(
-        lambda: find_watched_problems(host, peers, local_store, settings, fault_events.detections)
-    )
+    problem_monitor = ProblemMonitor()
     maintenance = Maintenance(settings, local_store, loop, peers)
-    host: Host = Host(
+    host = Host(
         name=settings.host,
         store=site_store,
         local_store=local_store,
@@ -120,7 +117,10 @@ def serve_api(
         maintenance=maintenance,
         settings=lambda: place.settings,
     )
-    fault_events: FaultEvents = FaultEvents(host.fault_detectors, journal, instruments, problem_monitor.wake)
+    fault_events = FaultEvents(host.fault_detectors, journal, instruments, problem_monitor.wake)
+    problem_monitor.find = lambda: find_watched_problems(
+        host, peers, local_store, settings, fault_events.detections
+    )
     notifier.hand_over = coordinator.wake
     workers: list[BackgroundWorker] = [
         coordinator,

@@ -20,7 +20,8 @@ class Site:
     def __init__(self, caplog):
         caplog.set_level(logging.INFO)
         self._caplog, self._now, self._found = caplog, 0.0, ()
-        self.monitor = ProblemMonitor(self._find, lambda: self._now)
+        self.monitor = ProblemMonitor(lambda: self._now)
+        self.monitor.find = self._find
 
     def _find(self):
         if self._found and isinstance(self._found[0], Exception):
