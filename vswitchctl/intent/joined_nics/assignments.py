@@ -62,7 +62,7 @@ def assign_joined_vm(
             subjects.update(lock_subjects(row))
     for subject in sorted(subjects):
         yield lock_transfer(topology, subject, domain, new_host)
-    # The notes about a VM are the rows without a network (see `joined_nic_notes.py`). Only the new host's
+    # The notes about a VM are the rows without a network (see `notes.py`). Only the new host's
     # notes stay, except for its handovers and disputes.
     notes = {"topology": topology, "network": "", "name": domain}
     yield {"op": "delete", "table": MEMBER, "where": [*_where(**notes), ["host", "!=", new_host]]}

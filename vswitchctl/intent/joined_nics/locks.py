@@ -1,7 +1,7 @@
 """Compute the database records that say which host owns a VM.
 
 With these records, a host can claim a VM, pass it to another host, or reject another host's claim.
-`joined_nic_notes.py` describes how the records are stored.
+`notes.py` describes how the records are stored.
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ def read_joined_nics(tables: Any) -> Mapping[str, tuple[JoinedNic, ...]]:
 def decode_joined_nic(row: Any) -> JoinedNic | None:
     """Return the NIC in a row of table Member.
 
-    Return None for a row without a network, which is a VM ownership record (see `joined_nic_notes.py`).
+    Return None for a row without a network, which is a VM ownership record (see `joined_nics/notes.py`).
     """
     return JoinedNic(*[getattr(row, column) for column in JoinedNic._fields]) if row.network else None
 

@@ -125,7 +125,7 @@ class DeleteTopologyCommand(UserWrite):
 
 
 def _delete_reports_and_notes(name: str) -> list[Operation]:
-    """Delete the reports on a topology, and its moves and notes of VMs (see `joined_nic_notes.py`)."""
+    """Delete the reports on a topology, and its moves and notes of VMs (see `joined_nics/notes.py`)."""
     of_topology = ["topology", "==", name]
     of_cluster = [of_topology, ["host", "==", CLUSTER]]
     return [
