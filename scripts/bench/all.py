@@ -1,6 +1,6 @@
-"""Run the benchmarks, and print the table of docs/reference/performance.md as Markdown.
+"""Measure the main table of docs/reference/performance.md, and print it as Markdown.
 
-    scripts/bench/run all                    Run all benchmarks. This takes 7 to 14 minutes on two idle cores.
+    scripts/bench/run all                    Run the table's benchmarks, in 7 to 14 minutes on two idle cores.
     scripts/bench/run all --write FILE       Also replace the table in FILE.
     scripts/bench/run all --only flows acl   Run only these benchmarks. --write keeps the other rows.
     scripts/bench/run all --record           Record the ratios of small runs, which the tests compare with.

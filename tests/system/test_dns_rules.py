@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import socket
 import time
@@ -193,7 +192,6 @@ def test_the_target_of_an_srv_record_counts_as_an_alias(resolver):
 
 
 @pytest.mark.userspace_only
-@pytest.mark.skipif(not shutil.which("apt-get"), reason="apt is not installed")
 @pytest.mark.soak_on_kernel
 def test_apt_reaches_a_mirror_behind_an_srv_record_at_once(resolver, tmp_path):
     resolver.records["mirror.example.net"] = ["mirror.example.net. 60 CNAME cdn.test."]
