@@ -12,7 +12,7 @@ from tests.support.differential.layout import list_nat_addresses, list_places
 from tests.support.differential.packets import list_ports
 from tests.support.samples.histories import past_of
 from vswitchctl.changes.past.ends import Traffic, parse_end
-from vswitchctl.changes.past.judge import Judge
+from vswitchctl.changes.past.evaluation import Evaluator
 from vswitchctl.reachability.questions import ask
 from vswitchctl.reachability.services import PINGS, connection_requests, services
 from vswitchctl.reachability.work import Work
@@ -45,13 +45,13 @@ def test_the_reduced_generations_give_the_answers_of_the_whole_ones(seed):
         port = random.choice(list_ports(generator.protocol))
         wanted = connection_requests(services(generator.protocol, [port]) if port else PINGS)
         traffic = Traffic(*(parse_end(text, topologies[-1]) for text in texts), wanted)
-        judge = Judge(traffic, past.present)
+        evaluator = Evaluator(traffic, past.present)
         for version, whole in zip(versions, reversed(topologies), strict=True):
             question = traffic.find_in(whole)
             sides = (question.sender, question.receiver)
             lacks_endpoint = any(end.kind == "interfaces" and not end.interfaces for end in sides)
             expected = "blocked" if lacks_endpoint else ask(whole, question, Work()).verdict
-            assert judge.judge(version).fate.verdict == expected, (texts, port, version.entry.number)
+            assert evaluator.evaluate(version).result.verdict == expected, (texts, port, version.entry.number)
             verdicts.add(expected)
     assert "blocked" in verdicts
     assert len(verdicts) > 1

@@ -7,7 +7,7 @@ reading at `check.py`.
 What is sent:
 
 - A `Ranges` is a set of addresses or of *services*, each of which is a protocol with a port or an ICMP type.
-- A `Box` has all packets from some sources to some targets with some services.
+- A `PacketSet` has all packets from some sources to some targets with some services.
 
 Its senders and receivers:
 
@@ -22,7 +22,7 @@ How it travels:
   router, or passes an *entrance*, which is a floating IP, a port forward or a routed IPv6 prefix.
 - A `Filter` applies a station's ACLs to sets. `Rulings` asks it about single packets.
 - A `Passage` is the part of a way that may pass both filters, and one is enough to break `never`.
-- A `Course` is the part whose reply returns too. `always` needs courses for all its connections, and is
+- A `RoundTrip` is the part whose reply returns too. `always` needs one for each of its connections, and is
   undecided if it needs one with a `Doubt` about the outside.
 
 See docs/design/assertions.md.

@@ -1,7 +1,7 @@
 """Search for a connection that breaks an assertion under `always`.
 
-The asserted connections form a box of sources, destinations and services. Each way covers a part of that
-box, and whatever remains uncovered breaks the assertion.
+The asserted connections form a packet set. Each way covers a part of it, and whatever remains uncovered
+breaks the assertion.
 
 A station is an interface or an uplink, and a party is a group of stations that behave alike. A way is a
 path between two parties.
@@ -17,8 +17,7 @@ from vswitchctl.model.document.assertions import Assertion, Selector
 from vswitchctl.model.entity_id import Section
 from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
 from vswitchctl.reachability.attachments import attachment_of
-from vswitchctl.reachability.boxes import Box, subtract
-from vswitchctl.reachability.connections import Course, find_drops, usable_courses
+from vswitchctl.reachability.connections import RoundTrip, find_drops, usable_round_trips
 from vswitchctl.reachability.deep_paths import check_depth
 from vswitchctl.reachability.doubts import Doubt, list_doubts
 from vswitchctl.reachability.lossy_links import check_total_loss
@@ -38,6 +37,7 @@ from vswitchctl.reachability.outside import (
     internet,
     undeclared_addresses,
 )
+from vswitchctl.reachability.packet_sets import PacketSet, subtract
 from vswitchctl.reachability.parties import Party, Site, find_pair
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import (
@@ -82,17 +82,17 @@ def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side
         if pair is None or all(station.port.is_uplink for station in pair):
             continue
         is_checked = True
-        boxes = _asserted_boxes(sender, receiver, wanted)
-        if not boxes:
+        packet_sets = _asserted_packets(sender, receiver, wanted)
+        if not packet_sets:
             return _without_common_version(pair)
-        for box in boxes:
-            courses, same_courses = tee(_list_courses(site, sender, receiver, box))
-            broken = next(_failures(site, sender, receiver, box, courses), None)
+        for packets in packet_sets:
+            trips, same_trips = tee(_list_round_trips(site, sender, receiver, packets))
+            broken = next(_failures(site, sender, receiver, packets, trips), None)
             if broken:
                 return broken
             if _is_outside(sender) != _is_outside(receiver):
                 is_internet = sender.is_internet or receiver.is_internet
-                doubts.append(_doubts(site, box, same_courses, is_internet=is_internet))
+                doubts.append(_doubts(site, packets, same_trips, is_internet=is_internet))
     if not is_checked:
         return NO_PAIR
     all_senders = chain.from_iterable(map(_all_members, senders))
@@ -116,15 +116,17 @@ def _without_common_version(pair: tuple[Station, Station]) -> Outcome:
     return Outcome("broken", summary, (cause,), "give both an address, or change the assertion")
 
 
-def _doubts(site: Site, box: Box, courses: Iterable[Course], *, is_internet: bool) -> Iterator[Outcome]:
-    """Yield the reasons why the outside may break connections that the courses carry in the model."""
+def _doubts(
+    site: Site, packets: PacketSet, trips: Iterable[RoundTrip], *, is_internet: bool
+) -> Iterator[Outcome]:
+    """Yield the reasons why the outside may break connections that the round trips carry in the model."""
     doubts: list[Doubt] = []
-    undoubted: list[Box] = []
-    for course in courses:
-        of_course = list(list_doubts(course, is_internet=is_internet))
-        doubts += of_course
-        undoubted += subtract(_arriving([course]), [doubt.connections for doubt in of_course], site.work)
-    uncovered = subtract([box], undoubted, site.work)
+    undoubted: list[PacketSet] = []
+    for trip in trips:
+        of_trip = list(list_doubts(trip, is_internet=is_internet))
+        doubts += of_trip
+        undoubted += subtract(_arriving([trip]), [doubt.connections for doubt in of_trip], site.work)
+    uncovered = subtract([packets], undoubted, site.work)
     for doubt in doubts:
         if subtract(uncovered, [doubt.connections], site.work) != uncovered:
             yield doubt.outcome
@@ -226,37 +228,42 @@ def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
     return (member for member in _all_members(side) if member.port.is_uplink or member.addresses & addresses)
 
 
-def _asserted_boxes(sender: _Side, receiver: _Side, wanted: Ranges) -> list[Box]:
+def _asserted_packets(sender: _Side, receiver: _Side, wanted: Ranges) -> list[PacketSet]:
     """Return the asserted connections of each IP version that both sides have."""
-    boxes = [
-        Box(sender.addresses & of_version, receiver.addresses & of_version, wanted & OF_VERSION[version])
+    packet_sets = [
+        PacketSet(
+            sender.addresses & of_version, receiver.addresses & of_version, wanted & OF_VERSION[version]
+        )
         for version, of_version in VERSIONS.items()
     ]
-    boxes = [box for box in boxes if all(box)]  # A box is empty if one of its three sets is.
+    # A packet set is empty if one of its three sets is.
+    packet_sets = [packets for packets in packet_sets if all(packets)]
     if sender.is_internet or receiver.is_internet:
-        return boxes[:1]  # For the internet, only the first common IP version is checked.
-    return boxes
+        return packet_sets[:1]  # For the internet, only the first common IP version is checked.
+    return packet_sets
 
 
 def _failures(
-    site: Site, sender: _Side, receiver: _Side, box: Box, courses: Iterable[Course]
+    site: Site, sender: _Side, receiver: _Side, packets: PacketSet, trips: Iterable[RoundTrip]
 ) -> Iterator[Outcome]:
-    """Yield an outcome for each part of the asserted connections that none of the courses carries."""
-    for sources, targets, services in subtract([box], _arriving(courses), site.work):
+    """Yield an outcome for each part of the asserted connections that none of the round trips carries."""
+    for sources, targets, services in subtract([packets], _arriving(trips), site.work):
         failing_pair = find_pair(_members(sender, sources), _members(receiver, targets))
         if failing_pair:
             failing_sender, failing_receiver = failing_pair
             source = choose_address(site.topology, failing_sender, sources)
             target = choose_address(site.topology, failing_receiver, targets, source)
-            connection = Box(Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services)))
+            connection = PacketSet(
+                Ranges.one(source), Ranges.one(target), Ranges.one(choose_service(services))
+            )
             yield _failure(site, sender, receiver, failing_pair, connection)
 
 
-def _list_courses(
-    site: Site, senders: _Side, receivers: _Side, box: Box, *, relayed: bool = False
-) -> Iterator[Course]:
-    """Yield the courses for the packets of a box: the certain ones, or with `relayed` the relayed ones."""
-    translatable = box._replace(services=box.services & EVERYDAY)
+def _list_round_trips(
+    site: Site, senders: _Side, receivers: _Side, packets: PacketSet, *, relayed: bool = False
+) -> Iterator[RoundTrip]:
+    """Yield the round trips for some packets: the certain ones, or with `relayed` the relayed ones."""
+    translatable = packets._replace(services=packets.services & EVERYDAY)
     for sender, receiver in product(senders.parties, receivers.parties):
         # An exit host sends a packet for the outside on by itself, and not through another router's exit.
         find_ways = site.ways.inside if receiver.port.is_uplink else site.ways.between
@@ -264,24 +271,26 @@ def _list_courses(
             is_wanted = way.is_relayed if relayed else way.is_certain
             if is_wanted:
                 uses_nat = bool(way.seen or way.targets)
-                yield from usable_courses(sender, receiver, way, translatable if uses_nat else box)
+                yield from usable_round_trips(sender, receiver, way, translatable if uses_nat else packets)
 
 
-def _arriving(courses: Iterable[Course]) -> Iterator[Box]:
-    for course in courses:
-        for box in course.connections():
-            yield box._replace(services=course.way.after_nat(box.services))
+def _arriving(trips: Iterable[RoundTrip]) -> Iterator[PacketSet]:
+    for trip in trips:
+        for packets in trip.connections():
+            yield packets._replace(services=trip.way.after_nat(packets.services))
 
 
-def _failure(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
+def _failure(
+    site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], packets: PacketSet
+) -> Outcome:
     """Explain why no certain way carries a connection."""
     if not _is_outside(receiver):
-        relayed = _list_courses(site, sender, receiver, box, relayed=True)
+        relayed = _list_round_trips(site, sender, receiver, packets, relayed=True)
         if _is_outside(sender):  # It needs a relay only if it is behind a router, through which it leaves.
-            relayed = (course for course in relayed if course.way.returns_inside is not None)
-        if not subtract([box], _arriving(relayed), site.work):
+            relayed = (trip for trip in relayed if trip.way.returns_inside is not None)
+        if not subtract([packets], _arriving(relayed), site.work):
             return _depends_on_outside(pair)
-    return _broken(site, sender, receiver, pair, box)
+    return _broken(site, sender, receiver, pair, packets)
 
 
 def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
@@ -293,9 +302,9 @@ def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
     )
 
 
-def _example_on_course(asserted: Example, course: Course) -> Example:
-    """Describe an asserted packet as it travels on a course, with that course's uplinks and NAT."""
-    way, at_sender, at_receiver = course
+def _example_on_trip(asserted: Example, trip: RoundTrip) -> Example:
+    """Describe an asserted packet as it travels on a round trip, with its uplinks and NAT."""
+    way, at_sender, at_receiver = trip
     source = asserted.source
     seen_source = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
     uses_nat = bool(way.seen or way.targets)
@@ -310,9 +319,11 @@ def _example_on_course(asserted: Example, course: Course) -> Example:
     )
 
 
-def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], box: Box) -> Outcome:
-    """Report the single connection in `box` as broken, with the ACL rule that drops it if there is one."""
-    source, target, service = (ranges.edges[0] for ranges in box)
+def _broken(
+    site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], packets: PacketSet
+) -> Outcome:
+    """Report the single connection in `packets` as broken, with any ACL rule that drops it."""
+    source, target, service = (ranges.edges[0] for ranges in packets)
     sending, receiving = pair
     example = Example(sending, receiving, source, target, Packet.of(service))
     cause = Cause(
@@ -320,12 +331,12 @@ def _broken(site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Sta
         Section.NETWORKS.id(receiving.port.network),
     )
     remedy = "connect the two, or change the assertion"
-    course = next(_list_courses(site, sender, receiver, box), None)
-    if course is not None:
-        example = _example_on_course(example, course)
-        sent = Ranges.one(course.way.services.edges[0])
-        causes = [drop.describe(example.sender) for drop in find_drops(course.at_sender, sent)]
-        causes += [drop.describe(example.receiver) for drop in find_drops(course.at_receiver, box.services)]
+    trip = next(_list_round_trips(site, sender, receiver, packets), None)
+    if trip is not None:
+        example = _example_on_trip(example, trip)
+        sent = Ranges.one(trip.way.services.edges[0])
+        causes = [drop.describe(example.sender) for drop in find_drops(trip.at_sender, sent)]
+        causes += [drop.describe(example.receiver) for drop in find_drops(trip.at_receiver, packets.services)]
         if causes:
             cause = causes[0]
         remedy = "allow the connection in the ACLs, or change the assertion" + stand_in_remedy(example)

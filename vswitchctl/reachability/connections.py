@@ -1,4 +1,8 @@
-"""Find the connections that certainly work between two parties, with their links, routes and replies."""
+"""Find the connections that certainly work between two parties, with their links, routes and replies.
+
+A *party* is one side of a connection: the endpoints that differ only in their addresses. A *way* has the
+packets between two parties that take the same path.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +13,9 @@ from typing import NamedTuple
 
 from vswitchctl.model.entity_id import Section
 from vswitchctl.reachability.attachments import Routes
-from vswitchctl.reachability.boxes import Box
 from vswitchctl.reachability.filters import Entry, Filter, Remote
 from vswitchctl.reachability.outcome import Cause, rule_cause
+from vswitchctl.reachability.packet_sets import PacketSet
 from vswitchctl.reachability.parties import Party
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import (
@@ -24,7 +28,7 @@ from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
 
 
-class Checkpoint(NamedTuple):
+class SideRules(NamedTuple):
     """The rules of one party for a first packet and its reply. `remote` is how they see the other party."""
 
     party: Party
@@ -33,15 +37,15 @@ class Checkpoint(NamedTuple):
     remote: Remote
 
 
-class Course(NamedTuple):
+class RoundTrip(NamedTuple):
     """A way between two parties, with the rules that its packets and their replies must pass."""
 
     way: Way
-    at_sender: Checkpoint
-    at_receiver: Checkpoint
+    at_sender: SideRules
+    at_receiver: SideRules
 
     @classmethod
-    def of(cls, sender: Party, receiver: Party, way: Way) -> Course:
+    def of(cls, sender: Party, receiver: Party, way: Way) -> RoundTrip:
         source = Remote(way.sources, (sender.identity,), sender.port.network)
         destination = Remote(way.destinations, (receiver.identity,), receiver.port.network)
         # NAT hides who is behind an address.
@@ -49,11 +53,11 @@ class Course(NamedTuple):
             source = Remote(way.seen)
         if way.targets:
             destination = Remote(way.destinations)
-        at_sender = Checkpoint(sender, sender.outbound, sender.inbound, destination)
-        at_receiver = Checkpoint(receiver, receiver.inbound, receiver.outbound, source)
+        at_sender = SideRules(sender, sender.outbound, sender.inbound, destination)
+        at_receiver = SideRules(receiver, receiver.inbound, receiver.outbound, source)
         return cls(way, at_sender, at_receiver)
 
-    def connections(self) -> Iterator[Box]:
+    def connections(self) -> Iterator[PacketSet]:
         """Yield the connections that pass all rules, with the services as they are sent."""
         way = self.way
         inbound = list(_passing(self.at_receiver, way.after_nat(way.services)))
@@ -64,7 +68,7 @@ class Course(NamedTuple):
                     # With NAT, the rules see outside addresses, so the way supplies the inside ones.
                     real_sources = way.sources if way.seen else sources
                     real_targets = way.targets or destinations
-                    yield Box(real_sources, real_targets, services)
+                    yield PacketSet(real_sources, real_targets, services)
 
 
 def is_linked(sender: Party, receiver: Party, way: Way) -> bool:
@@ -82,20 +86,20 @@ def _shared_networks(a: Routes, b: Routes) -> set[str]:
     return {network for network, _ in a.segments & b.segments}
 
 
-def usable_courses(sender: Party, receiver: Party, whole: Way, box: Box) -> Iterator[Course]:
-    """Narrow a way to the packets of the box for which both parties have links and routes."""
+def usable_round_trips(sender: Party, receiver: Party, whole: Way, packets: PacketSet) -> Iterator[RoundTrip]:
+    """Narrow a way to those of the packets for which both parties have links and routes."""
     if not is_linked(sender, receiver, whole):
         return
-    way = _with_routes(sender, receiver, whole.narrowed(box.sources, box.targets))
-    way = way._replace(services=way.before_nat(box.services))
+    way = _with_routes(sender, receiver, whole.narrowed(packets.sources, packets.targets))
+    way = way._replace(services=way.before_nat(packets.services))
     if way.is_empty:
         return
     filters = (receiver.inbound, receiver.outbound)
     if way.seen and any(len(rules.split(Remote(way.seen))) > 1 for rules in filters):
         for part in way.by_pool_address(sender.site.work, samples=False):
-            yield Course.of(sender, receiver, part)
+            yield RoundTrip.of(sender, receiver, part)
     else:
-        yield Course.of(sender, receiver, way)
+        yield RoundTrip.of(sender, receiver, way)
 
 
 def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
@@ -130,9 +134,9 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
     return routes.on_link | via_gateway
 
 
-def _passing(checkpoint: Checkpoint, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
+def _passing(side: SideRules, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
     """Yield addresses of the other side, with the services whose first packet and reply both pass."""
-    party, rules, reply_rules, remote = checkpoint
+    party, rules, reply_rules, remote = side
     site = party.site
     for addresses, variants in rules.split(remote):
         site.work.spend(len(variants))
@@ -188,8 +192,8 @@ class Drop(NamedTuple):
         return Cause(f"no rule of ACL '{acl}' allows {what} at {station.name}", Section.ACLS.id(acl))
 
 
-def find_drops(checkpoint: Checkpoint, service: Ranges) -> Iterator[Drop]:
-    party, rules, reply_rules, remote = checkpoint
+def find_drops(side: SideRules, service: Ranges) -> Iterator[Drop]:
+    party, rules, reply_rules, remote = side
     site = party.site
     for bits in _variants(rules, remote):
         verdicts = rules.verdicts(bits)

@@ -120,8 +120,8 @@ class _Claims:
                 paths.add(path)
 
     def _list_paths(self, found: Difference) -> Iterator[Path]:
-        senders = self._select(found.sender.group, found.box.sources, self._places)
-        receivers = self._select(found.receiver.group, found.box.targets, self._places)
+        senders = self._select(found.sender.group, found.packets.sources, self._places)
+        receivers = self._select(found.receiver.group, found.packets.targets, self._places)
         for sender, receiver in product(senders, receivers):
             if sender.namespace == receiver.namespace or (sender.is_outside and receiver.is_outside):
                 continue
@@ -165,7 +165,7 @@ class _Claims:
             return False
         if found.sender.group.port.network == "office":
             return found.receiver.group.port.is_uplink
-        is_to_receiver = self._select(found.receiver.group, found.box.targets, [change.receiver])
+        is_to_receiver = self._select(found.receiver.group, found.packets.targets, [change.receiver])
         return bool(is_to_receiver) and self._leads_to(found, packet, change.receiver)
 
     def _is_implied(self, change: Change) -> bool:
@@ -185,8 +185,8 @@ class _Claims:
         return "through_host" in sending and "through_host" not in receiving
 
     def _joins(self, found: Difference, source: Place, target: Place) -> bool:
-        has_source = self._select(found.sender.group, found.box.sources, [source])
-        return bool(has_source and self._select(found.receiver.group, found.box.targets, [target]))
+        has_source = self._select(found.sender.group, found.packets.sources, [source])
+        return bool(has_source and self._select(found.receiver.group, found.packets.targets, [target]))
 
     def _select(self, group: Group, some: Ranges, places: Iterable[Place]) -> list[Place]:
         if group.port.is_uplink:
@@ -205,9 +205,9 @@ class _Claims:
     def _has_service(self, found: Difference, packet: Packet) -> bool:
         version = 6 if is_ipv6(packet.destination) else 4
         if self._protocol != "icmp":
-            return bool(services(self._protocol, [packet.port], version) & WHOLE & found.box.services)
+            return bool(services(self._protocol, [packet.port], version) & WHOLE & found.packets.services)
         protocol, echo_type = ("icmp", 8) if version == 4 else ("icmpv6", 128)
-        return bool(services(protocol, [echo_type], version) & WHOLE & found.box.services)
+        return bool(services(protocol, [echo_type], version) & WHOLE & found.packets.services)
 
     def _leads_to(self, found: Difference, packet: Packet, receiver: Place) -> bool:
         if not found.path.is_inbound:

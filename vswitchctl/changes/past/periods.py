@@ -1,4 +1,4 @@
-"""Divide the history of a topology into the periods in which some traffic had the same fate."""
+"""Divide the history of a topology into the periods in which some traffic had the same result."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from vswitchctl.changes.past.deciding_changes import DecidingChanges
 from vswitchctl.changes.past.ends import Traffic
-from vswitchctl.changes.past.judge import Judge, Judged
+from vswitchctl.changes.past.evaluation import Evaluation, Evaluator
 from vswitchctl.intent.topologies.past import Past, Version
 from vswitchctl.model.views.history import Horizon, TrafficPeriod, Turn
 from vswitchctl.model.views.plan import DeclaredChange
@@ -20,20 +20,20 @@ MAX_CHANGES = 20
 
 @dataclass
 class Period:
-    """Consecutive generations with one fate. `before` precedes them, unless it is not known."""
+    """Consecutive generations with one result. `before` precedes them, unless it is not known."""
 
-    first: Judged
-    last: Judged
-    before: Judged | None = None
+    first: Evaluation
+    last: Evaluation
+    before: Evaluation | None = None
 
 
 class Periods:
     """The search of one request."""
 
     def __init__(self, past: Past, traffic: Traffic) -> None:
-        self.judge = Judge(traffic, past.present)
-        self._deciding = DecidingChanges(self.judge)
-        self._oldest: Judged | None = None
+        self.evaluator = Evaluator(traffic, past.present)
+        self._deciding = DecidingChanges(self.evaluator)
+        self._oldest: Evaluation | None = None
         self._has_address = "address" in (traffic.sender.end.kind, traffic.receiver.end.kind)
         self._has_joined_vms = False
         self._is_complete = True
@@ -41,35 +41,35 @@ class Periods:
     def walk_back(self, versions: Iterable[Version]) -> Iterator[Period]:
         """Yield the periods of some generations, both newest first. The work limit ends the walk."""
         period: Period | None = None
-        for judged in self.judge_each(versions):
+        for evaluation in self.evaluate_each(versions):
             if period is None:
-                period = Period(first=judged, last=judged)
-            elif period.first.fate == judged.fate:
-                period.first = judged
+                period = Period(first=evaluation, last=evaluation)
+            elif period.first.result == evaluation.result:
+                period.first = evaluation
             else:
-                period.before = judged
+                period.before = evaluation
                 yield period
-                period = Period(first=judged, last=judged)
+                period = Period(first=evaluation, last=evaluation)
         if period is not None:
             yield period
 
-    def judge_each(self, versions: Iterable[Version]) -> Iterator[Judged]:
+    def evaluate_each(self, versions: Iterable[Version]) -> Iterator[Evaluation]:
         try:
             for version in versions:
-                judged = self.judge.judge(version)
-                self._oldest = judged
-                self._has_joined_vms |= self._may_involve_joined_vms(judged)
-                yield judged
+                evaluation = self.evaluator.evaluate(version)
+                self._oldest = evaluation
+                self._has_joined_vms |= self._may_involve_joined_vms(evaluation)
+                yield evaluation
         except TooMuchWork:
             self._is_complete = False
 
-    def _may_involve_joined_vms(self, judged: Judged) -> bool:
-        if judged.involved is None:
+    def _may_involve_joined_vms(self, evaluation: Evaluation) -> bool:
+        if evaluation.reduced is None:
             return False
         # An address may have led to a VM that has left, or that has another address now.
-        networks = judged.involved.topology.networks.values()
+        networks = evaluation.reduced.topology.networks.values()
         may_be_gone = self._has_address and any(network.libvirt for network in networks)
-        return may_be_gone or bool(judged.involved.nics)
+        return may_be_gone or bool(evaluation.reduced.nics)
 
     def horizon(self) -> Horizon:
         """Say how far back the search has looked so far."""
@@ -81,7 +81,7 @@ class Periods:
             joined_vms=self._has_joined_vms,
         )
 
-    def describe_turn(self, before: Judged | None, after: Judged) -> Turn:
+    def describe_turn(self, before: Evaluation | None, after: Evaluation) -> Turn:
         changes: tuple[DeclaredChange, ...] = ()
         if before is not None:
             with suppress(TooMuchWork):  # The summary of the generation then stands for its changes.
@@ -100,8 +100,8 @@ class Periods:
     def describe(self, period: Period) -> TrafficPeriod:
         last = period.last
         return TrafficPeriod(
-            verdict=last.fate.verdict,
-            scope=last.fate.scope,
+            verdict=last.result.verdict,
+            scope=last.result.scope,
             reason=last.answer.cause.text,
             line=last.answer.cause.line(last.version.sources),
             begins=self.describe_turn(period.before, period.first),

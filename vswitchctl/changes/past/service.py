@@ -8,7 +8,7 @@ from typing import Final
 
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.past.ends import Traffic, parse_end
-from vswitchctl.changes.past.judge import Judged
+from vswitchctl.changes.past.evaluation import Evaluation
 from vswitchctl.changes.past.periods import Periods
 from vswitchctl.changes.past.present_vms import place_nics
 from vswitchctl.changes.past.traced_packet import find_traffic, is_stopped_by_topology
@@ -80,7 +80,7 @@ class HistoryService:
         periods = list(search.walk_back(past.walk_back()))
         horizon = search.horizon()
         for end in (traffic.sender, traffic.receiver):
-            if end.name and end.name not in search.judge.found_names and horizon.complete:
+            if end.name and end.name not in search.evaluator.found_names and horizon.complete:
                 reason = f"no stored generation of topology '{name}' has an endpoint '{end.name}'"
                 if present is None or any(network.libvirt for network in present.networks.values()):
                     reason += f". {_ABSENT_VMS}"
@@ -113,19 +113,21 @@ class HistoryService:
         if traffic is None:
             return None
         search = Periods(past, traffic)
-        later: Judged | None = None
+        later: Evaluation | None = None
         is_certain = True
-        for judged in search.judge_each(islice(past.walk_back(), count)):
-            verdict = judged.fate.verdict
+        for evaluation in search.evaluate_each(islice(past.walk_back(), count)):
+            verdict = evaluation.result.verdict
             if later is None and verdict == "allowed":
                 return None  # The file allows the packet, so no change of it is to blame.
-            may_have_passed = verdict == "undecided" and later is not None and later.fate != judged.fate
+            may_have_passed = (
+                verdict == "undecided" and later is not None and later.result != evaluation.result
+            )
             is_certain &= verdict != "undecided"
             if verdict == "allowed" or may_have_passed:
                 assert later is not None  # noqa: S101  # The current generation has returned above.
-                ended = search.describe_turn(judged, later)
+                ended = search.describe_turn(evaluation, later)
                 return TraceHistory(ended=ended, certain=is_certain, horizon=search.horizon())
-            later = judged
+            later = evaluation
         return TraceHistory(certain=is_certain, horizon=search.horizon())
 
 

@@ -96,7 +96,7 @@ def _list_outside(differences: Iterable[Difference], stored: Stored) -> tuple[Ou
         receiving = receiver.states[version_index]
         inner = receiving if outer is sender else sending
         for way in index_ways(sending, receiving).get(found.path.nat_address, ()):
-            if way.services & found.box.services:
+            if way.services & found.packets.services:
                 views += _describe_outside(found, inner, way, stored)
                 break
     return without_duplicates(views)
@@ -116,14 +116,14 @@ def _describe_outside(
 ) -> Iterator[OutsideView]:
     incoming = found.sender.group.port.is_uplink
     is_forward = bool(way.targets) and way.services != OF_VERSION[4]
-    ids = found.box.targets if incoming else found.box.sources
+    ids = found.packets.targets if incoming else found.packets.sources
     for number in ids.numbers():
         index = number - FIRST_STATION
         yield OutsideView(
             incoming=incoming,
             endpoint=inner.members[index].name,
             address=range_text(found.path.nat_address or (inner.primary_of(index) & VERSIONS[6])),
-            service=describe_services(found.box.services, [4]) if is_forward else "",
+            service=describe_services(found.packets.services, [4]) if is_forward else "",
             through_host=found.path.through_host,
             line=Cause("", way.entity).line(stored.sources),
         )

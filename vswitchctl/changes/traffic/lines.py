@@ -82,8 +82,8 @@ def list_lines(differences: Iterable[Difference], names: Iterable[NameDifference
 
 def count_line_steps(found: Difference) -> int:
     """Return the steps of work that describing a difference takes."""
-    senders = found.sender.group.users_of(found.box.sources)
-    receivers = found.receiver.group.users_of(found.box.targets)
+    senders = found.sender.group.users_of(found.packets.sources)
+    receivers = found.receiver.group.users_of(found.packets.targets)
     return 10 + (senders.size + receivers.size) // 32
 
 
@@ -98,11 +98,11 @@ def _describe(differences: Iterable[Difference]) -> Iterator[Line]:
     examples: dict[_Subject, Difference] = {}
     services: dict[_Subject, Ranges] = {}
     for found in differences:
-        senders = _describe_part(found.sender, found.box.sources, found.path)
-        receivers = _describe_part(found.receiver, found.box.targets, found.path)
+        senders = _describe_part(found.sender, found.packets.sources, found.path)
+        receivers = _describe_part(found.receiver, found.packets.targets, found.path)
         subject = _Subject(found.gained, found.is_certain, found.path, senders, receivers)
         examples.setdefault(subject, found)
-        services[subject] = services.get(subject, NOTHING) | found.box.services
+        services[subject] = services.get(subject, NOTHING) | found.packets.services
     folded = _fold_possible(examples, services)
     for subject, example in examples.items():
         shown = folded.get(subject, subject)
@@ -127,9 +127,9 @@ def _fold_possible(
         twin = certain.get((_unlimited(subject), services[subject]))
         if subject.is_certain or twin is None:
             continue
-        known = examples[twin].box
-        senders = _describe_part(example.sender, example.box.sources | known.sources, subject.path)
-        receivers = _describe_part(example.receiver, example.box.targets | known.targets, subject.path)
+        known = examples[twin].packets
+        senders = _describe_part(example.sender, example.packets.sources | known.sources, subject.path)
+        receivers = _describe_part(example.receiver, example.packets.targets | known.targets, subject.path)
         if not senders.addresses and not receivers.addresses:
             folded[subject] = None
             folded[twin] = twin._replace(senders=_widened(twin.senders), receivers=_widened(twin.receivers))
@@ -184,7 +184,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         source=_name(sender, pair[0]),
         to=_name(receiver, pair[1]),
         pairs=count_pairs(senders, receivers),
-        networks=(_network(sender, example.box.sources), _network(receiver, example.box.targets)),
+        networks=(_network(sender, example.packets.sources), _network(receiver, example.packets.targets)),
         nat_address="" if path.through_host else range_text(path.nat_address),
         through_host=path.through_host,
         source_addresses=subject.senders.addresses,

@@ -8,9 +8,9 @@ from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.changes.traffic.groups import AddressKind, Group, GroupState
-from vswitchctl.reachability.boxes import Box
-from vswitchctl.reachability.connections import is_linked, usable_courses
+from vswitchctl.reachability.connections import is_linked, usable_round_trips
 from vswitchctl.reachability.outside import exit_only_addresses
+from vswitchctl.reachability.packet_sets import PacketSet
 from vswitchctl.reachability.passages import passages
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, EVERY_SERVICE, FILTERED
@@ -36,8 +36,8 @@ class Path(NamedTuple):
     is_relayed: bool = False
 
 
-Traffic = defaultdict[Path, list[Box]]
-"""The packets on each path. The boxes have IDs (see `groups.py`), and the services before NAT."""
+Traffic = defaultdict[Path, list[PacketSet]]
+"""The packets on each path. The packet sets have IDs (see `groups.py`), and the services before NAT."""
 
 
 class Reach(NamedTuple):
@@ -111,45 +111,45 @@ def find_reach(sender: Side, a: GroupState | None, receiver: Side, b: GroupState
             _list_connections(a, b, way) if way.is_relayed and not way.is_certain else (),
             _list_possible(a, b, way),
         )
-        for traffic, boxes in zip(reach, found, strict=True):
-            for box in boxes:
+        for traffic, packet_sets in zip(reach, found, strict=True):
+            for packets in packet_sets:
                 a.site.work.spend(2)
-                sources = sender.group.ids_of(a, box.sources, sender.hidden)
-                targets = receiver.group.ids_of(b, box.targets, receiver.hidden)
+                sources = sender.group.ids_of(a, packets.sources, sender.hidden)
+                targets = receiver.group.ids_of(b, packets.targets, receiver.hidden)
                 for (source_kind, senders), (target_kind, receivers) in product(sources, targets):
                     if source_kind is not AddressKind.MULTICAST:  # No receiver accepts such a source.
-                        by_id = Box(senders, receivers, box.services)
+                        by_id = PacketSet(senders, receivers, packets.services)
                         _add(traffic, path._replace(kind=max(source_kind, target_kind)), way, by_id)
         is_between_endpoints = sender.group.is_endpoint and receiver.group.is_endpoint
         if not way.entity and is_between_endpoints and _passes_frames(a, b):
-            reach.certain[Path()].append(Box(sender.group.everyone, receiver.group.everyone, NON_IP))
+            reach.certain[Path()].append(PacketSet(sender.group.everyone, receiver.group.everyone, NON_IP))
     return reach
 
 
 _WITHOUT_DHCP_REPLIES: Final = FILTERED - DHCP_REPLIES
 
 
-def _add(traffic: Traffic, path: Path, way: Way, box: Box) -> None:
-    """Add a box. A port that a forward translates to itself counts as untranslated."""
-    kept = box.services & way.after_nat(way.services)
+def _add(traffic: Traffic, path: Path, way: Way, packets: PacketSet) -> None:
+    """Add a packet set. A port that a forward translates to itself counts as untranslated."""
+    kept = packets.services & way.after_nat(way.services)
     if kept:
-        traffic[path._replace(inside_port=0)].append(box._replace(services=kept))
-    translated = box.services - kept
+        traffic[path._replace(inside_port=0)].append(packets._replace(services=kept))
+    translated = packets.services - kept
     if translated:
-        traffic[path].append(box._replace(services=translated))
+        traffic[path].append(packets._replace(services=translated))
 
 
-def _list_connections(a: GroupState, b: GroupState, way: Way) -> Iterator[Box]:
-    wanted = Box(a.primary, b.primary, way.after_nat(way.services))
-    for course in usable_courses(a, b, way, wanted):
-        yield from course.connections()
+def _list_connections(a: GroupState, b: GroupState, way: Way) -> Iterator[PacketSet]:
+    wanted = PacketSet(a.primary, b.primary, way.after_nat(way.services))
+    for trip in usable_round_trips(a, b, way, wanted):
+        yield from trip.connections()
 
 
-def _list_possible(a: GroupState, b: GroupState, way: Way) -> Iterator[Box]:
+def _list_possible(a: GroupState, b: GroupState, way: Way) -> Iterator[PacketSet]:
     for passage in passages(a, b, way):
         if not passage.needs_lookup:  # `dns_names` compares what a lookup opens.
             part = passage.way
-            yield Box(part.sources, part.targets or part.destinations, part.services)
+            yield PacketSet(part.sources, part.targets or part.destinations, part.services)
 
 
 def _passes_frames(a: GroupState, b: GroupState) -> bool:

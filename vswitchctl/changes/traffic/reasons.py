@@ -10,7 +10,7 @@ from vswitchctl.changes.traffic.groups import AddressKind, GroupState
 from vswitchctl.changes.traffic.lines import Line
 from vswitchctl.changes.traffic.reach import NON_IP, find_path, list_ways
 from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
-from vswitchctl.reachability.connections import Course, Drop, find_drops
+from vswitchctl.reachability.connections import Drop, RoundTrip, find_drops
 from vswitchctl.reachability.outcome import Cause, rule_cause
 from vswitchctl.reachability.passages import as_destinations, as_sources, passages
 from vswitchctl.reachability.ranges import Ranges
@@ -46,9 +46,9 @@ def explain(line: Line, *, after: bool) -> Cause:
 def _explain_packet(
     found: Difference, pair: tuple[Station, ...], a: GroupState, b: GroupState, *, passes: bool
 ) -> Cause:
-    if found.box.services == NON_IP:
+    if found.packets.services == NON_IP:
         return _UNFILTERED if passes else Cause("an ACL or a missing link stops frames that carry no IP")
-    has_only_dhcp_replies = not (found.box.services - DHCP_REPLIES)
+    has_only_dhcp_replies = not (found.packets.services - DHCP_REPLIES)
     if has_only_dhcp_replies and not a.port.serves_dhcp:
         return Cause("port security allows only a DHCP server to send the packet", pair[0].entity)
     ways = list(_list_example_ways(found, a, b))
@@ -70,10 +70,10 @@ def _explain_name(found: NameDifference, state: GroupState, *, passes: bool) -> 
 
 def _list_example_ways(found: Difference, a: GroupState, b: GroupState) -> Iterator[Way]:
     """Yield the ways of the example, each narrowed to its packet."""
-    service = choose_service(found.box.services - NON_IP)
+    service = choose_service(found.packets.services - NON_IP)
     version = VERSIONS[Packet.of(service).version]
-    source = _find_address(a, found.box.sources) & version
-    target = _find_address(b, found.box.targets) & version
+    source = _find_address(a, found.packets.sources) & version
+    target = _find_address(b, found.packets.targets) & version
     for whole in list_ways(a, b):
         path = find_path(a, whole)
         inside_port = found.path.inside_port or Packet.of(service).port
@@ -104,7 +104,7 @@ def _list_denials(
     ways: list[Way], pair: tuple[Station, ...], a: GroupState, b: GroupState
 ) -> Iterator[Cause]:
     for way in ways:
-        _, at_sender, at_receiver = Course.of(a, b, way)
+        _, at_sender, at_receiver = RoundTrip.of(a, b, way)
         for remote in as_destinations(b, way):
             for drop in find_drops(at_sender._replace(remote=remote), way.services):
                 yield drop.describe(pair[0])
