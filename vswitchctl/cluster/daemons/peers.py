@@ -21,7 +21,13 @@ from urllib.parse import parse_qs, urlsplit
 
 import httpx
 
-from vswitchctl.cluster.daemons.api_errors import MAX_REPLY_BYTES, Reply, error_from_response, find_cause
+from vswitchctl.cluster.daemons.api_errors import (
+    MAX_REPLY_BYTES,
+    HostUnreachable,
+    Reply,
+    error_from_response,
+    find_cause,
+)
 from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence, is_switched_off
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
@@ -244,14 +250,14 @@ class Peers:
             )
             return http.send(request, stream=True)
         except UserError as error:
-            raise Unreachable(
+            raise HostUnreachable(
                 f"cannot send a request to host '{host}': {error.message}", error.remedy
             ) from error
         except httpx.TransportError as error:
             raise _unreachable_error(host, address, error) from error
         except (httpx.InvalidURL, UnicodeError, OverflowError) as error:
             # The host itself has written its address, so the text can be anything.
-            raise Unreachable(
+            raise HostUnreachable(
                 f"host '{host}' has registered the invalid address {address[:100]!r}",
                 "correct VSWITCHCTL_PEER_LISTEN for the daemon of that host",
             ) from error
@@ -269,7 +275,7 @@ class Peers:
                 or "to list the hosts, run: vswitchctl show hosts",
             )
         if not hosts[host].address:
-            raise Unreachable(
+            raise HostUnreachable(
                 f"host '{host}' does not accept requests from other hosts",
                 "set VSWITCHCTL_PEER_LISTEN for the daemon of the remote host",
             )
@@ -371,9 +377,9 @@ def _download_body(response: httpx.Response, host: str, deadline: float) -> IO[b
     for chunk in response.iter_raw():
         body.write(chunk)
         if body.tell() > MAX_REPLY_BYTES:
-            raise Unreachable(f"the reply of host '{host}' is too large", "request less data")
+            raise HostUnreachable(f"the reply of host '{host}' is too large", "request less data")
         if time.monotonic() > deadline:
-            raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
+            raise HostUnreachable(f"host '{host}' did not finish its reply in time", "request less data")
     body.seek(0)
     return body
 
@@ -403,7 +409,9 @@ def _unreachable_error(host: str, address: str, error: httpx.TransportError) -> 
         if find_cause(error, ssl.SSLError) is not None
         else ""
     )
-    return Unreachable(f"host '{host}' does not reply at address {address}: {_describe_error(error)}", remedy)
+    return HostUnreachable(
+        f"host '{host}' does not reply at address {address}: {_describe_error(error)}", remedy
+    )
 
 
 def _describe_error(error: httpx.TransportError) -> str:
