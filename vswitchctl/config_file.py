@@ -24,6 +24,18 @@ PREFIX: Final = "VSWITCHCTL_"
 CLIENT: Final = ("url", "token_file", "ca_file")
 """Only the command-line client uses these settings. Each is also a command-line option."""
 
+_USER_PATHS: Final = ("token_file", "ca_file")
+"""Each user may have these files in another place."""
+
+_HOST_PATHS: Final = (
+    *("run_dir", "state_dir", "pki_dir", "system_ovs_rundir", "ovs_rundir"),
+    *("api_socket", "api_cert", "api_key"),
+)
+"""The daemon and the commands of all users must agree on these paths."""
+
+_REMOTES: Final = ("intent_remote", "ovs_remote")
+_UNIX: Final = "unix:"
+
 _LINE: Final = re.compile(r"(?:export\s+)?(?P<name>[\w-]+)\s*=\s*(?P<value>.*)", re.ASCII)
 _QUOTED: Final = re.compile(r"""(["'])(?P<text>.*)\1\s*(?:#.*)?""")
 _COMMENT: Final = re.compile(r"(?:^|\s+)#.*")
@@ -68,12 +80,57 @@ def read() -> dict[str, str]:
                 f"{file}:{number}: the setting {name} appears twice", "delete one of the two lines"
             )
         quoted = _QUOTED.fullmatch(match["value"])
-        found[name] = quoted["text"] if quoted else _COMMENT.sub("", match["value"]).strip()
+        value = quoted["text"] if quoted else _COMMENT.sub("", match["value"]).strip()
+        found[name] = _check_path(name, value, f"{file}:{number}")
     return found
 
 
+def _split_path(name: str, value: str) -> tuple[str, str]:
+    """Return the text before the path in a value, and the path, which is empty if the value has none."""
+    if name in _REMOTES and value.startswith(_UNIX):
+        return _UNIX, value.removeprefix(_UNIX)
+    return "", value if name in (*_USER_PATHS, *_HOST_PATHS) else ""
+
+
+def _make_absolute(name: str, value: str) -> str:
+    """Return the value of a setting with its path resolved as the user's shell would resolve it."""
+    scheme, text = _split_path(name, value)
+    if not text or text.startswith("/"):
+        return value
+    try:
+        return f"{scheme}{Path(text).expanduser().absolute()}"
+    except RuntimeError as error:
+        raise UserError(
+            f"the setting {name} has the path {text}, but that home directory is unknown",
+            "write the whole path, beginning with /",
+        ) from error
+
+
+def _check_path(name: str, value: str, place: str) -> str:
+    """Return a value of the settings file. Raise UserError if it would not mean one path everywhere."""
+    _, text = _split_path(name, value)
+    if not text or text.startswith("/") or (name in _USER_PATHS and text.startswith("~")):
+        return _make_absolute(name, value)
+    if text.startswith("$"):
+        raise UserError(
+            f"{place}: {name} begins with a variable, but variables are not expanded in this file",
+            "write the whole path, beginning with /",
+        )
+    depends_on = "the user who runs a command" if text.startswith("~") else "the current directory"
+    raise UserError(
+        f"{place}: the path {text} of {name} depends on {depends_on}",
+        f"write the whole path, as in: {name} = {_make_absolute(name, value)}",
+    )
+
+
 def load(environment: MutableMapping[str, str]) -> None:
-    """Copy the settings of the file into the environment, without overwriting existing variables."""
+    """Copy the settings of the file into the environment, without overwriting existing variables.
+
+    Relative paths in the variables become absolute, because child processes run in other directories.
+    """
+    for variable, value in list(environment.items()):
+        if variable.startswith(PREFIX):
+            environment[variable] = _make_absolute(variable.removeprefix(PREFIX).lower(), value)
     for name, value in read().items():
         environment.setdefault(f"{PREFIX}{name.upper()}", value)
 
