@@ -15,6 +15,10 @@ class LocalNamespace(NamedTuple):
     topology: str
     addresses: dict[str, str]
     """The first IP address of each node of the topology that has one."""
+    resolv_conf: str
+    """The text of resolv.conf(5) for the namespace, or '' if none of its networks has `dhcp`."""
+    hosts: list[str]
+    """The lines of hosts(5) for the nodes whose short names the DNS service does not know."""
 
 
 def find_namespace(client: Client, name: str) -> LocalNamespace:
@@ -24,7 +28,7 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
         nodes = client.get_json("/nodes")
     for node in client.get_json("/nodes", host="."):
         if node["name"] == name and node["kind"] in _KINDS:
-            return LocalNamespace(node["topology"], _addresses(nodes, node["topology"]))
+            return _describe(client, node, nodes)
     named = [node for node in nodes if name and name in (node["name"], node["domain"])]
     namespaces = [node for node in named if node["kind"] in _KINDS]
     if namespaces:
@@ -38,6 +42,27 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
         console = shell_command("virsh console", named[0]["domain"])
         raise UserError(f"'{name}' is a VM", f"use ssh, or on its host: {console}")
     raise UserError(f"the {named[0]['kind']} '{name}' has no namespace", "run the command on the host itself")
+
+
+def _describe(client: Client, node: dict[str, Any], nodes: list[dict[str, Any]]) -> LocalNamespace:
+    topology = node["topology"]
+    interfaces = client.get_json("/interfaces", host=".", topology=topology, node=node["name"])
+    served = [interface for interface in interfaces if interface.get("dns_servers")]
+    # A resolver believes its first server, which knows the short names of its own network.
+    unserved = [other for other in nodes if not served or served[0]["network"] not in other["networks"]]
+    hosts = [f"{address} {name}" for name, address in _addresses(unserved, topology).items()]
+    return LocalNamespace(topology, _addresses(nodes, topology), _resolv_conf(served), hosts)
+
+
+def _resolv_conf(interfaces: list[dict[str, Any]]) -> str:
+    lines = []
+    domains = dict[str, None]()
+    for interface in interfaces:
+        lines += [f"nameserver {server}\n" for server in interface["dns_servers"]]
+        domains |= dict.fromkeys(interface["dns_search"])
+    if domains:
+        lines.append(f"search {' '.join(domains)}\n")
+    return "".join(lines)
 
 
 def _addresses(nodes: list[dict[str, Any]], topology: str) -> dict[str, str]:
