@@ -51,6 +51,7 @@ class Stack:
             **confining(os.environ),
             "VSWITCHCTL_RUN_DIR": str(self.run_dir),
             "VSWITCHCTL_STATE_DIR": str(self.state_dir),
+            "VSWITCHCTL_FTP_HELPERS": "on",  # The default depends on the release of Open vSwitch.
         }
 
     def call(self, *arguments: str) -> subprocess.CompletedProcess[str]:
