@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, MutableMapping
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.errors import UserError
 from vswitchctl.shell_words import shell_word
 
@@ -155,15 +156,10 @@ def save(settings: Mapping[str, str], environment: MutableMapping[str, str]) -> 
             lines.append(line)
     lines += [f"{name} = {value}" for name, value in changed.items()]
     if not file.parent.exists():
-        file.parent.mkdir(parents=True)
-        file.parent.chmod(0o755)  # The commands of all users read the file.
-    draft = file.with_name(f".{file.name}.new")
-    with draft.open("w", encoding="utf-8") as output:
-        output.writelines(f"{line}\n" for line in lines)
-        output.flush()
-        os.fsync(output.fileno())
-    draft.chmod(file.stat().st_mode if file.exists() else 0o644)
-    draft.replace(file)
+        durable.make_directory(file.parent, 0o755)
+        file.parent.chmod(0o755)  # The commands of all users read the file, whatever the umask.
+    text = "".join(f"{line}\n" for line in lines)
+    durable.write(file, text.encode(), file.stat().st_mode if file.exists() else 0o644)
 
 
 def _setting_name(line: re.Match[str]) -> str:

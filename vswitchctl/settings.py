@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
-from vswitchctl import config_file
+from vswitchctl import config_file, durable
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.ovsdb_addresses import check_private_way
@@ -459,7 +459,7 @@ class Settings(BaseModel):
 def make_private(path: Path) -> None:
     """Create a directory with mode 0700 unless it exists. Raise UserError if the creation fails."""
     try:
-        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        durable.make_directory(path, 0o700)
     except OSError as error:
         raise UserError(
             f"cannot create the directory {path}: {error.strerror}",

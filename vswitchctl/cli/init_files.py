@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from vswitchctl import durable
 from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.errors import UserError
 from vswitchctl.shell_words import shell_word
@@ -53,6 +54,8 @@ def write_file(file: Path, text: str, *, force: bool) -> None:
     try:
         with file.open("w" if force else "x", encoding="utf-8") as target:
             target.write(text)
+        if file.is_file():
+            durable.sync(file)
     except OSError as error:
         raise UserError(
             f"cannot write {file}: {error.strerror}",

@@ -65,6 +65,7 @@ def install(command: Path, settings: Settings, report: launch.Report, tell: laun
     tell(f"Installed the systemd units, the libvirt hooks, the settings file and the link {LINK}.")
     call_systemctl("daemon-reload")
     call_systemctl("enable", UNIT, BOOT_UNIT)
+    os.sync()  # Other programs have written the files in /etc, and the next boot depends on them.
     if is_started_by_up:
         tell(
             "The running daemon was started by 'vswitchctl up' and not by systemd. To switch to the systemd "
@@ -101,6 +102,7 @@ def uninstall(settings: Settings, report: launch.Report, tell: launch.Report) ->
     for kept_file, reason in _delete_files():
         tell(f"Kept {kept_file}, because {reason}.")
     call_systemctl("daemon-reload")
+    os.sync()
     tell(f"Deleted the systemd units, the libvirt hooks and the link {LINK}.")
 
 

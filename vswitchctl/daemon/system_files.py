@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from vswitchctl import config_file
+from vswitchctl import config_file, durable
 from vswitchctl.drivers.libvirt.hooks import HOOKS
 
 SOURCE_DIRECTORY: Final = Path(__file__).parents[1]
@@ -81,9 +81,6 @@ def ship_files(root: Path) -> None:
     for file in SYSTEM_FILES:
         target = root / file.shipped_path.lstrip("/")
         final_path = root / file.path.lstrip("/")  # This differs from `target` for a file in /etc.
-        target.parent.mkdir(parents=True, exist_ok=True)
-        final_path.parent.mkdir(parents=True, exist_ok=True)
-        draft = target.with_name(f".{target.name}.new")
-        draft.write_bytes((SOURCE_DIRECTORY / file.source).read_bytes())
-        draft.chmod(file.mode)
-        draft.replace(target)
+        durable.make_directory(target.parent, 0o755)
+        durable.make_directory(final_path.parent, 0o755)
+        durable.write(target, (SOURCE_DIRECTORY / file.source).read_bytes(), file.mode)

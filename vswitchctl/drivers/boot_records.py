@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.pki.private_file import write_private
 
@@ -44,7 +45,7 @@ class NicRecords:
     def _replace(self, texts: Mapping[str, str]) -> None:
         old_texts = self.read()
         for nic in old_texts.keys() - texts.keys():
-            (self.directory / nic).unlink(missing_ok=True)
+            durable.delete(self.directory / nic)
         for nic, text in texts.items() - old_texts.items():
             write_private(self.directory / nic, text.encode())
         if old_texts and not texts:

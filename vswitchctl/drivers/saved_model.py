@@ -9,6 +9,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from vswitchctl import durable
 from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.pki.private_file import write_private
 
@@ -70,7 +71,7 @@ class SavedModel(Generic[Model]):
         if data:
             write_private(self.path, data)
         else:
-            self.path.unlink(missing_ok=True)
+            durable.delete(self.path)
 
     def _decode(self, data: bytes) -> Model:
         return _adapter(self._model).validate_json(data)  # type: ignore[no-any-return]

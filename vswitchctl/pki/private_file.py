@@ -6,25 +6,15 @@ import os
 import stat
 from pathlib import Path
 
+from vswitchctl import durable
 from vswitchctl.errors import UserError
 from vswitchctl.shell_words import shell_word
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write or replace a file atomically. The new file is created with mode 0600. Raises OSError."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    draft = path.with_name(f".{path.name}.{os.getpid()}")
-    draft.unlink(missing_ok=True)
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(descriptor)  # Sync before the rename, or a crash could leave an empty file.
-        draft.replace(path)
-    except OSError:
-        draft.unlink(missing_ok=True)
-        raise
+    """Write or replace a file atomically and durably, with mode 0600. Raises OSError."""
+    durable.make_directory(path.parent, 0o700)
+    durable.write(path, content, 0o600)
 
 
 def check_private(path: Path, what: str, remedy: str = "") -> None:

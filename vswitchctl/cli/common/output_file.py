@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 
+from vswitchctl import durable
 from vswitchctl.errors import UserError
 
 CANNOT_REPLACE = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY})
@@ -64,6 +65,8 @@ def _write(path: Path, data: bytes) -> None:
         else:
             return
     path.write_bytes(data)
+    if stat.S_ISREG(old.st_mode):
+        durable.sync(path)
 
 
 def _is_standard_output(status: os.stat_result) -> bool:
@@ -81,8 +84,6 @@ def _replace_atomically(target: Path, data: bytes, old: os.stat_result | None) -
                 # Use the descriptor, because the directory's owner could swap the name. This copies ACLs too.
                 shutil.copystat(target, f"/proc/self/fd/{descriptor}")
             file.write(data)
-            file.flush()
-            os.fsync(descriptor)  # Sync before the rename, or a crash could leave an empty file.
-        draft.replace(target)
+        durable.rename(draft, target)
     finally:
         draft.unlink(missing_ok=True)

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from vswitchctl import durable
 from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import write_private
@@ -24,7 +25,7 @@ def replace_addresses(file: Path, addresses: Mapping[str, str]) -> None:
     try:
         write_private(draft, b"".join(_rewrite_records(file, addresses)))
         run_tool("check-cluster", str(draft))
-        draft.replace(file)
+        durable.rename(draft, file)
     finally:
         draft.unlink(missing_ok=True)
 

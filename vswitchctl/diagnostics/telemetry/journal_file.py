@@ -16,6 +16,7 @@ from typing import Final
 
 from pydantic import ValidationError
 
+from vswitchctl import durable
 from vswitchctl.diagnostics.telemetry.journal import MAX_EVENTS, Journal
 from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView
 from vswitchctl.runtime.worker import Worker
@@ -122,10 +123,11 @@ class JournalFile(Worker):
         data = data[-self._max_bytes :]  # If the lines do not fit into one file, keep the newest.
         with suppress(FileNotFoundError):
             if self._current_file.stat().st_size + len(data) > self._max_bytes:
-                self._current_file.replace(self._previous_file)
+                durable.rename(self._current_file, self._previous_file)
         descriptor = os.open(self._current_file, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         with os.fdopen(descriptor, "ab") as file:
             file.write(data)
+        durable.sync(self._current_file)
 
 
 @contextmanager

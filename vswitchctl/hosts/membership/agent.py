@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from vswitchctl import durable
 from vswitchctl.cluster.database.known_members import Hints
 from vswitchctl.cluster.database.records import ClusterRecord, Contact, Location, Roster
 from vswitchctl.errors import Unreachable, UserError
@@ -145,7 +146,7 @@ class Agent:
             self._ask_members(cluster, renewal, credentials.identity_file, key)
         with suppress(Unreachable):  # The next request is made with the old identity, and reports the error.
             self._ask_members(cluster, request, draft, key)
-            draft.replace(credentials.identity_file)
+            durable.rename(draft, credentials.identity_file)
             LOG.info("renewed the certificate %s", credentials.identity_file)
 
     def _ask_members(self, cluster: ClusterRecord, request: Request, certificate: Path, key: Path) -> Grant:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.cluster.database.records import CA_KINDS, CaKind, ClusterRecord
 from vswitchctl.errors import Unreachable
@@ -82,7 +82,7 @@ class Credentials:
             self.known_members.save_hints(unconfirmed)
         if previous:
             for ca in previous.signing_cas - cluster.signing_cas:
-                self._ca_key_file(ca).unlink(missing_ok=True)
+                durable.delete(self._ca_key_file(ca))
 
     def ca_key(self, ca: str) -> str:
         """Return the key of a CA. Raises Unreachable if this host has not received the key."""
@@ -145,10 +145,8 @@ class Credentials:
 
     def delete_member_secrets(self) -> None:
         """Delete the CA keys and the member certificate."""
-        for directory in (self._ca_keys, self.pki["members"].path):
-            if directory.exists():
-                shutil.rmtree(directory)
-        self.pki["hosts"].ca_key.unlink(missing_ok=True)
+        for path in (self._ca_keys, self.pki["members"].path, self.pki["hosts"].ca_key):
+            durable.delete(path)
 
 
 def _needs_renewal(pki: Directory, grant: Grant, kind: CaKind) -> bool:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import socket
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 
-from vswitchctl import config_file
+from vswitchctl import config_file, durable
 from vswitchctl.cluster.daemons.ports import is_absent
 from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.cluster.database.records import ClusterRecord, Contact, HostRecord, Roster, Trust
@@ -176,9 +175,8 @@ def join_cluster(
     credentials.delete_member_secrets()
     draft.install(grant, replace=True)
     draft.save_record(grant.cluster)
-    if credentials.directory.exists():
-        shutil.rmtree(credentials.directory)
-    draft.directory.rename(credentials.directory)
+    durable.delete(credentials.directory)
+    durable.rename(draft.directory, credentials.directory)
     return settings
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Final, get_args
 
 from pydantic import BaseModel
 
+from vswitchctl import durable
 from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.document.acl import ICMP_PROTOCOLS, NUMBERED, PORT_PROTOCOLS
@@ -139,7 +139,7 @@ class RecordFiles:
             for path in self._directory.glob("*.json"):
                 record = _record_file(path).load()
                 if record is None:
-                    path.replace(path.with_suffix(".damaged"))
+                    durable.rename(path, path.with_suffix(".damaged"))
                 else:
                     records[record_cookie(record.topology, record.interface)] = record
         return records
@@ -152,8 +152,7 @@ class RecordFiles:
 
     def delete_all(self) -> None:
         with self._translate_errors():
-            if self._directory.exists():
-                shutil.rmtree(self._directory)
+            durable.delete(self._directory)
 
     @contextmanager
     def _translate_errors(self) -> Iterator[None]:

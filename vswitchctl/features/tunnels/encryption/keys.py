@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+from vswitchctl import durable
 from vswitchctl.drivers.saved_model import SavedModel
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import check_private, write_private
@@ -64,4 +65,4 @@ class KeyFiles:
     def delete(self) -> None:
         """Delete all keys."""
         for file in (self._private_file, self._peers_file.path):
-            file.unlink(missing_ok=True)
+            durable.delete(file)
