@@ -314,7 +314,7 @@ def test_a_damaged_database_is_an_error_with_a_way_out(settings: Settings, embed
     with pytest.raises(UserError) as caught:
         embedded.up_intent()
     assert str(file) in str(caught.value)
-    assert "move the file elsewhere" in caught.value.remedy
+    assert "vswitchctl db restore" in caught.value.remedy and "down --purge" in caught.value.remedy
     assert file.read_text() == "no database\n"
 
 

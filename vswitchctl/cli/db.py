@@ -293,28 +293,31 @@ def restore(
     contents in a file.
 
     A single host takes over the topologies of the backup's host. If they list that host's name, this host
-    takes the name, unless it has the setting 'host'.
+    takes the name, unless it has the setting 'host'. If its database is too damaged to start, the command
+    replaces the database and starts the daemon.
     """
     from vswitchctl.cli.restore_plan import refuse_unreadable, show_restore_plans
+    from vswitchctl.cluster.backups.stand_in import stand_in
     from vswitchctl.daemon import launch
     from vswitchctl.intent.copies.restore import Restore
 
     settings = launch.running_settings(_load_settings_as_root(ctx))
-    restoring = Restore(settings, file)
-    current, restored = restoring.read_topologies()
-    refuse_unreadable(restored, restoring.read_other_hosts())
-    show_restore_plans(settings.api_socket, current, restored, verbose=verbose, force=force)
-    preview = restoring.preview()
-    if not json:
-        for warning in preview.warnings:
-            warning_line(warning)
-    if not yes and not json:
-        ask_yes_or_no(
-            f"Replace all topologies, tokens and history with the contents of the backup {file}?",
-            err=False,
-            abort=True,
-        )
-    backup_file, result = restoring.run()
+    with stand_in(settings) as substitute:
+        restoring = Restore(settings, file, substitute)
+        current, restored = restoring.read_topologies()
+        refuse_unreadable(restored, restoring.read_other_hosts())
+        show_restore_plans(settings.api_socket, current, restored, verbose=verbose, force=force)
+        preview = restoring.preview()
+        if not json:
+            for warning in preview.warnings:
+                warning_line(warning)
+        if not yes and not json:
+            ask_yes_or_no(
+                f"Replace all topologies, tokens and history with the contents of the backup {file}?",
+                err=False,
+                abort=True,
+            )
+        backup_file, result = restoring.run()
     _print_result(
         json, _restored_as_json(file, backup_file, result), _format_restored(file, result), backup_file
     )
@@ -326,6 +329,8 @@ def restore(
             "a backup does not bring back the hosts' settings and certificates, the VMs' definitions and "
             "disks, open connections or the history of migrations"
         )
+    if substitute is not None:
+        launch.up(settings, _ignore_progress)
     has_new_host_name = result.host != settings.host
     if has_new_host_name:
         launch.restart(settings, _ignore_progress)

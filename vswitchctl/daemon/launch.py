@@ -64,6 +64,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     """
     service = _find_service(settings)
     if service is not None:
+        Embedded(settings).check_intent()  # The service could report this only in its log.
         was_running = service.running
         report("the service is already running" if was_running else "service")
         service.start()

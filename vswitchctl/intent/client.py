@@ -109,6 +109,10 @@ class IntentClient:
         with self._connection.updated:
             self._connection.updated.wait_for(self._connection.idl.has_ever_connected, seconds)
 
+    def watch_stored(self, stored: Callable[[], None]) -> None:
+        """Set the function to call in the writer's thread when a change of this client is on the disk."""
+        self._connection.on_stored = stored
+
     def watch_unsaved(self, changed: Callable[[], None]) -> None:
         """Set the function to call when `save` has work to do. The function must return immediately."""
         self._connection.on_unsaved = changed

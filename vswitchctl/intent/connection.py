@@ -19,6 +19,7 @@ from vswitchctl.drivers.full_disk import explain_failed_write
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.transaction import MAYBE_STORED, Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
+from vswitchctl.drivers.processes.database_copy import DURABLE_COMMIT
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
 from vswitchctl.intent.copies.saved_rows import UnsavedRows
 from vswitchctl.intent.schema_file import DATABASE, schema_path
@@ -232,6 +233,12 @@ class IntentIdl(ReplicaIdl):
         """Return the address of the server that this client currently uses."""
         return str(self._session.get_name())
 
+    @property
+    def is_standalone(self) -> bool:
+        """Return whether the server stores the database by itself, unlike a member or a relay."""
+        rows = self.server_tables["Database"].rows.values() if self.server_tables is not None else ()
+        return any(row.name == DATABASE and row.model == "standalone" for row in rows)
+
     def has_ever_connected(self) -> bool:
         """Return whether the replica has been loaded completely at least once."""
         return self._was_loaded
@@ -264,6 +271,7 @@ class IntentConnection(Client):
     ) -> None:
         super().__init__(replica, timeout, "the intent database")
         self.on_transaction: TransactionCallback = lambda seconds, succeeded: None
+        self.on_stored: Callable[[], None] = lambda: None
         self.on_change = on_change
         self.on_arrivals = on_arrivals
         self._topologies: set[Any] = set()
@@ -290,6 +298,8 @@ class IntentConnection(Client):
                 check_error=True, log_errors=False, timeout=timeout
             )
             succeeded = True
+            if command.is_durable:
+                self.on_stored()
             return command.result
         finally:
             self.on_transaction(time.monotonic() - started, succeeded)
@@ -446,6 +456,8 @@ class IntentCommand:
 
     entities: int = 0
     result: Any = None
+    is_durable: bool = True
+    """Only a report that the daemon writes again after a boot may be lost in a power cut."""
 
     def run_idl(self, txn: Any) -> None:
         """Add the command's changes to `txn`. This method runs again if another client commits first."""
@@ -457,7 +469,14 @@ class _WriteIntentCommand(Command):
 
     def __init__(self, api: DatabaseApi, command: IntentCommand) -> None:
         super().__init__(api)
-        self.run_idl = without_collecting(command.run_idl)
+        self._command = command
+
+    @without_collecting
+    def run_idl(self, txn: Any) -> None:
+        self._command.run_idl(txn)
+        # A cluster needs no such request, and its filter would refuse it.
+        if self._command.is_durable and txn.idl.is_standalone:
+            txn.add_op(DURABLE_COMMIT)
 
 
 def _join_sentences(*sentences: str) -> str:

@@ -35,9 +35,9 @@ from vswitchctl.settings import Settings
 class DatabaseMaintenance:
     """Backs up, compacts and upgrades the topology database on this host."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, server: IntentServer | None = None) -> None:
         self._state = settings.state_dir
-        self._server = IntentServer(settings)
+        self._server = server or IntentServer(settings)
         self._is_ordinary_host = settings.has_joined_cluster and not self._server.file.exists()
 
     @property

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.cluster.database.election_timer import adjust_election_timer
 from vswitchctl.cluster.database.faults import faults
 from vswitchctl.cluster.database.server_update import restart_if_updated
@@ -170,7 +171,7 @@ class Cluster:
                 self._server.up()
                 raise _removal_timeout_error("this host")
             self._server.down()
-            self._server.file.replace(self._server.left_file)
+            self._server.retire_file(self._server.left_file)
             return self._server.left_file
 
     def remove(self, member: str) -> None:
@@ -340,13 +341,13 @@ class Cluster:
             create_file(new_file, file)
             if file.exists():
                 saved_file.hardlink_to(file)  # Back up with a hard link, which needs no extra disk space.
-            new_file.replace(file)
+            self._server.replace_file(new_file)
             self._server.start()
             self._wait_connected()
         except BaseException:
             self._undo(saved_file, was_running)
             raise
-        self._server.left_file.unlink(missing_ok=True)
+        durable.delete(self._server.left_file)
         return saved_file
 
     def _undo(self, saved_file: Path, was_running: bool) -> None:
@@ -359,9 +360,9 @@ class Cluster:
                 return
             # The new server is still trying to join, so stop it and discard its file.
             self._server.down()
-            self._server.file.unlink()
+            self._server.retire_file(None)
         if saved_file.exists():
-            saved_file.replace(self._server.file)
+            self._server.replace_file(saved_file)
         if was_running:
             self._server.up()
 

@@ -30,6 +30,12 @@ STAY_CONNECTED_REQUEST: Final = ("set_db_change_aware", [True])
 The request also prevents a disconnect when a database is added or removed.
 """
 
+DURABLE_COMMIT: Final = {"op": "commit", "durable": True}
+"""Without this operation, a standalone server replies before it syncs (RFC 7047 section 5.2.7).
+
+The members of a cluster sync every transaction (raft_waiter_create in ovsdb/raft.c).
+"""
+
 Schema = Mapping[str, Any]
 Rows = dict[str, dict[str, dict[str, Any]]]
 """The contents of a database, accessed as `rows[table][uuid][column]`.
@@ -84,18 +90,18 @@ def elements(value: Any) -> list[Any]:
 
 
 def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> list[Any]:
-    """Run one transaction (RFC 7047 section 4.1.3), and return the results of its operations.
+    """Run one durable transaction (RFC 7047 section 4.1.3), and return the results of its operations.
 
     Raises Unreachable and UserError.
     """
-    results: list[Any] = send_request(remote, "transact", [database, *operations])
+    results: list[Any] = send_request(remote, "transact", [database, *operations, DURABLE_COMMIT])
     errors = [result for result in results if result and "error" in result]
     if errors:
         raise UserError(
             f"the intent database refused a change: {errors[0]['error']}: {errors[0].get('details', '')}",
             "nothing was changed",
         )
-    return results
+    return results[: len(operations)]
 
 
 def send_request(remote: str, method: str, params: list[Any], seconds: float = REPLY_TIMEOUT) -> Any:

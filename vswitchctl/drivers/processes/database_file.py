@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.distribution import OPEN_VSWITCH, install_remedy, locate_program
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.releases import parse_version
@@ -48,10 +49,7 @@ def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, ob
                 f"the database file {file} was written by a newer version of vswitchctl (the file has "
                 f"schema {file_version}, and this version supports schema {schema_version})"
             ),
-            (
-                "install the newer version of vswitchctl, or move the file elsewhere to start with an "
-                "empty database"
-            ),
+            "install the newer version of vswitchctl",
         )
     if parse_version(file_version) < parse_version(schema_version):
         _convert(file, schema, file_version)
@@ -73,7 +71,7 @@ def transact_file(file: Path, operations: Sequence[Mapping[str, object]]) -> Non
     if errors:
         raise UserError(
             f"cannot write to the database file {file}: {errors[0]}",
-            "move the file elsewhere to start with an empty database",
+            "check that the disk has room and can be written",
         )
 
 
@@ -84,13 +82,14 @@ def _create(file: Path, schema: Path, initial: Sequence[Mapping[str, object]]) -
     run_tool("create", str(draft), str(schema))
     if initial:
         transact_file(draft, initial)
-    draft.replace(file)
+    durable.rename(draft, file)
     file.with_name(f".{draft.name}.~lock~").unlink(missing_ok=True)
 
 
 def _convert(file: Path, schema: Path, old_version: str) -> None:
     backup = file.with_name(f"{file.name}.before-{old_version}")
     shutil.copy2(file, backup)
+    durable.sync(backup)
     run_tool("convert", str(file), str(schema))
 
 
@@ -108,9 +107,6 @@ def run_tool(command: str, *arguments: str) -> str:
         errors = process.stderr.strip().splitlines()
         raise UserError(
             f"ovsdb-tool {command} {arguments[0]} failed: {errors[-1] if errors else 'no error message'}",
-            (
-                "check the database file and the free disk space, or move the file elsewhere to start with "
-                "an empty database"
-            ),
+            "check the database file, and that the disk has room and can be written",
         )
     return process.stdout

@@ -5,6 +5,7 @@ The server runs either standalone or as a member of a Raft cluster.
 
 from __future__ import annotations
 
+import logging
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
@@ -12,10 +13,13 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
+from vswitchctl import durable
 from vswitchctl.drivers.database_guard.access import tls_arguments
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
+from vswitchctl.drivers.processes.damaged_intent import judge_damage
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
+from vswitchctl.drivers.processes.database_damage import StoredMark, drop_torn_write, find_damage
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.filter_process import FilterProcess, listen_at
 from vswitchctl.drivers.processes.member_file import (
@@ -35,6 +39,8 @@ from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_addr
 from vswitchctl.pki.directory import Directory
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import PREFIX, UNIX, Settings
+
+LOG = logging.getLogger(__name__)
 
 GRACE_TIMEOUT: Final = scaled(5.0)
 """The client waits this many seconds beyond a server-side timeout, to receive the server's reply."""
@@ -75,6 +81,7 @@ class IntentServer:
         self._relay_socket = self._run / "intent-gate.sock"
         self.filter = FilterProcess(self._run, self._state)
         self.file = self._state / "intent.db"
+        self.mark = StoredMark(self.file)
 
     @property
     def left_file(self) -> Path:
@@ -123,6 +130,7 @@ class IntentServer:
             self.prepare()
         self.start()
         self.upgrade_schema()
+        self.mark.renew()
         if self.clustered:
             self.open_gate()
 
@@ -130,6 +138,7 @@ class IntentServer:
         """Replace the running processes with new ones. Raises UserError and Unreachable."""
         pid = self.daemon.pid
         self.close_gate()
+        self._rewrite_damaged_file()
         # Unlike SIGTERM, this command makes a leader hand over its role (raft_close in ovsdb/raft.c).
         with suppress(Unreachable, UserError):
             if pid is not None:
@@ -187,6 +196,7 @@ class IntentServer:
 
         If the server is joining a Raft cluster, this method does not wait until it has joined.
         """
+        self._ready_file()
         uses_tls = self.address().startswith("ssl:")
         options = tls_arguments(self._members.path) if uses_tls else ()
         arguments = (f"--remote=punix:{self.socket}", *options, *compatibility_options(), str(self.file))
@@ -196,6 +206,32 @@ class IntentServer:
             if self.clustered:
                 self.check_log()
             raise
+        self.mark.renew()
+
+    def check_intact(self) -> None:
+        """Raise DamagedDatabase if the server is stopped, and its file has lost acknowledged changes."""
+        if self.daemon.pid is not None:
+            return
+        damage = find_damage(self.file, self.mark)
+        if damage is not None:
+            judge_damage(self.file, damage, self.mark)
+
+    def _ready_file(self) -> None:
+        if self.daemon.pid is None:
+            self.check_intact()
+            drop_torn_write(self.file)
+
+    def replace_file(self, draft: Path) -> None:
+        """Make another file the database of the stopped server. Raises OSError."""
+        durable.rename(draft, self.file)
+        durable.delete(self.mark.path)
+
+    def retire_file(self, backup: Path | None) -> None:
+        """Rename the stopped server's file to `backup`, or delete it, so that no start misses it."""
+        durable.delete(self.mark.path)
+        if backup is not None and self.file.exists():
+            durable.rename(self.file, backup)
+        durable.delete(self.file)
 
     def check_log(self) -> None:
         """Raise UserError if this host's Raft log is damaged, or too new for its ovsdb-server."""
@@ -283,20 +319,33 @@ class IntentServer:
                     f"{self.left_file} to start with an empty database"
                 ),
             )
+        self._ready_file()
         prepare_database(self.file, schema_file())
 
     def down(self) -> None:
         """Stop the OVSDB relay and the database server. Raises UserError if a process does not exit."""
         self.close_gate()
+        self._rewrite_damaged_file()
         self.daemon.stop()
         self.socket.unlink(missing_ok=True)
+
+    def _rewrite_damaged_file(self) -> None:
+        """Let the running server write its rows to a new file, if the old one has been damaged meanwhile."""
+        # If this fails, the next start reports the damage.
+        with suppress(Unreachable, UserError, OSError):
+            damage = None if self.daemon.pid is None else find_damage(self.file, self.mark)
+            if damage is not None:
+                self.command("ovsdb-server/compact", DATABASE)
+                self.mark.renew()
+                LOG.warning("wrote %s again from memory, because it was %s", self.file, damage.state)
 
     def purge(self) -> None:
         """Delete the database file, its backup copies and the server logs."""
         for daemon in (self.daemon, self.gate, self.filter):
             daemon.log.unlink(missing_ok=True)
+        self.retire_file(None)
         for path in (*self._state.glob(f"{self.file.name}*"), *self._state.glob(f".{self.file.name}*~lock~")):
-            path.unlink()
+            durable.delete(path)
 
     def command(self, name: str, *arguments: str) -> str:
         """Send an ovs-appctl(8) command to ovsdb-server, and return the output.

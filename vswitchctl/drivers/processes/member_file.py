@@ -78,10 +78,11 @@ def suggest_log_repair(member: Path) -> str:
         return f"copy the database again from the other members: {_REJOIN} {local} {' '.join(others)}"
     if addresses:
         return f"no other member has a copy, so {_suggest_restore(member)}"
-    return _suggest_repair_without_members(member)
+    return suggest_repair_without_members(member)
 
 
-def _suggest_repair_without_members(member: Path) -> str:
+def suggest_repair_without_members(member: Path) -> str:
+    """Return the remedy for a Raft log that does not tell whether the cluster has other members."""
     return (
         f"if the cluster has other members, copy the database from them with '{_REJOIN} ADDRESS MEMBER'. "
         f"Otherwise, {_suggest_restore(member)}"
@@ -168,6 +169,6 @@ def _read_records(member: Path) -> Iterator[dict[str, Any]]:
             except (ValueError, IndexError) as error:
                 raise UserError(
                     f"the database file {member} is damaged: {error}",
-                    _suggest_repair_without_members(member),
+                    suggest_repair_without_members(member),
                 ) from error
             yield record

@@ -23,6 +23,7 @@ from vswitchctl.drivers.processes.database_copy import (
     transact,
 )
 from vswitchctl.drivers.processes.embedded import Embedded
+from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.intent.copies.copied_topologies import CopiedTopologies
 from vswitchctl.intent.joined_nics.assignments import delete_rows
@@ -71,11 +72,15 @@ class Restored(NamedTuple):
 
 
 class Restore:
-    """The restore of one backup file. All methods may raise UserError and Unreachable."""
+    """The restore of one backup file. All methods may raise UserError and Unreachable.
 
-    def __init__(self, settings: Settings, path: Path) -> None:
+    `stand_in` is the server that takes the place of a damaged database.
+    """
+
+    def __init__(self, settings: Settings, path: Path, stand_in: IntentServer | None = None) -> None:
         self._settings = settings
-        self._maintenance = DatabaseMaintenance(settings)
+        self._server = stand_in or IntentServer(settings)
+        self._maintenance = DatabaseMaintenance(settings, self._server)
         self._remote = self._maintenance.remote
         self._schema = read_schema(self._remote, DATABASE)
         missing = (KEPT_TABLES | {tables.FREED_NUMBERS}) - self._schema["tables"].keys()
@@ -116,6 +121,7 @@ class Restore:
             except UserError:
                 if attempt == MAX_ATTEMPTS:
                     raise
+        self._server.mark.renew()
         return previous, plan.result
 
     def _plan(self) -> _Plan:
