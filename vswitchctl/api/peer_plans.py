@@ -21,6 +21,7 @@ from vswitchctl.changes.proposal import Proposal, ProposedChange, encode_proposa
 from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
+from vswitchctl.model.bounded_validation import validate_json
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -174,7 +175,7 @@ async def _read_plan_body(
     if not caller_of(request).host:
         raise Forbidden("only the daemon of another host may request the plan of a change set", remedy)
     try:
-        return await in_thread(waiting, partial(ProposedChange.model_validate_json, await request.body()))
+        return await in_thread(waiting, partial(validate_json, ProposedChange, await request.body()))
     except ValidationError as error:
         raise UserError(f"the proposed change is malformed: {error.errors()[0]['msg']}", remedy) from error
 

@@ -145,10 +145,10 @@ def _ignored_model_fields(data: dict[str, Any], model: type[BaseModel], place: P
             yield (*place, name)
 
 
-def _models_in(annotation: Any) -> list[type[BaseModel]]:
+def models_in(annotation: Any) -> list[type[BaseModel]]:
     if _is_model(annotation):
         return [annotation]
-    return [model for argument in get_args(annotation) for model in _models_in(argument)]
+    return [model for argument in get_args(annotation) for model in models_in(argument)]
 
 
 def _fields_at(annotation: Any, place: Place) -> set[str]:
@@ -157,13 +157,13 @@ def _fields_at(annotation: Any, place: Place) -> set[str]:
     A step of `place` that names a field descends into it, and a step that names a kind of node selects that
     model. Other steps, such as list positions and the keys of mappings, are skipped.
     """
-    models = _models_in(annotation)
+    models = models_in(annotation)
     for step in map(str, place):
         models_of_field: list[type[BaseModel]] = []
         models_of_kind: list[type[BaseModel]] = []
         for model in models:
             types = _field_types(model)
-            models_of_field += _models_in(types.get(step))
+            models_of_field += models_in(types.get(step))
             if step in get_args(types.get("kind")):
                 models_of_kind.append(model)
         if models_of_field:

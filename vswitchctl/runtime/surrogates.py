@@ -9,26 +9,22 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from vswitchctl.runtime.nested_data import walk
+
 Path = tuple[str | int, ...]
 
 _SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
-_CONTAINERS: Final = (dict, list, tuple)
 
 SURROGATE_REMEDY: Final = "remove it, or write the whole character"
 
 
 def find_surrogates(data: Any) -> Iterator[tuple[Path, str]]:
     """Yield the path and an error message for each key or string that contains a lone surrogate."""
-    pending: list[tuple[Path, Any]] = [((), data)] if isinstance(data, _CONTAINERS) else []
-    while pending:
-        path, container = pending.pop()
-        for step, value in container.items() if isinstance(container, dict) else enumerate(container):
-            surrogate = _first_surrogate(step) or _first_surrogate(value)
-            if surrogate:
-                code = f"U+{ord(surrogate):04X}"
-                yield (*path, step), f"the text contains the lone surrogate {code}, which is not a character"
-            elif isinstance(value, _CONTAINERS):
-                pending.append(((*path, step), value))
+    for parents, step, value in walk(data):
+        surrogate = _first_surrogate(step) or _first_surrogate(value)
+        if surrogate:
+            code = f"U+{ord(surrogate):04X}"
+            yield (*parents, step), f"the text contains the lone surrogate {code}, which is not a character"
 
 
 def _first_surrogate(value: object) -> str:

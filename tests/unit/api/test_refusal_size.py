@@ -66,11 +66,12 @@ def test_validation_ends_at_the_first_wrong_item(model: type[RequestBody], field
     assert caught.value.error_count() < 10
 
 
-def test_too_many_errors_of_a_topology_are_only_counted(http: httpx.Client) -> None:
+def test_the_refusal_says_that_the_check_stopped_and_lists_the_first_errors(http: httpx.Client) -> None:
     reply = http.post("/topologies:plan", json={"topology": {"name": "t", "links": [{}] * 20_000}})
     assert reply.status_code == 422
-    (finding,) = reply.json()["findings"]
-    assert "20,000 errors" in finding["message"]
+    notice, first, *_ = reply.json()["findings"]
+    assert notice["message"] == "the check stopped at the limit of 10,000 errors"
+    assert first == {"path": "body.topology.links.0.ends", "message": "Field required"}
 
 
 def test_a_client_reads_the_shortened_refusal_of_a_file(http: httpx.Client) -> None:

@@ -31,6 +31,7 @@ from vswitchctl.api.route_inputs import Place
 from vswitchctl.api.topology_parsing import is_yaml
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.http_server.limits import unread
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.runtime.surrogates import SURROGATE_REMEDY, find_surrogates
 
 MAX_BYTES_ON_EVENT_LOOP = 64 * 1024
@@ -109,7 +110,8 @@ def _check_body(call: Call, request: Request, body: bytes) -> Response | None:
     except (ValueError, RecursionError):
         data = body  # A route that takes a body reports the syntax error itself.
     else:
-        request.state.decoded = data  # The parser of a topology reuses it.
+        if call.inputs.body is TopologyDocument:  # Its parser reuses the data, whereas FastAPI decodes again.
+            request.state.decoded = data
     errors = _errors_at(list(islice(call.inputs.unknown_fields(data), MAX_UNKNOWN_NAMES)))
     if not errors and not takes_body and data not in (None, {}):
         errors = [UNEXPECTED_BODY]

@@ -23,6 +23,7 @@ from vswitchctl.api.pagination import array, chunks, releasing_gil
 from vswitchctl.api.problems import http_problem
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
+from vswitchctl.model.bounded_validation import validate, validate_json
 from vswitchctl.model.document.datapath_ids import PRINTED_DPID
 from vswitchctl.model.views.switch_stats import FLOW_KINDS, StatsFilter
 from vswitchctl.model.views.tokens import Role
@@ -74,8 +75,8 @@ async def refuse_write(body: AnyBody = None) -> Response:
 def _parse_filter(body: Any) -> StatsFilter:
     try:
         if isinstance(body, bytes):
-            return StatsFilter.model_validate_json(body)
-        return StatsFilter.model_validate({} if body is None else body)
+            return validate_json(StatsFilter, body)
+        return validate(StatsFilter, {} if body is None else body)
     except ValidationError as error:
         first = error.errors()[0]
         place = f" at '{first['loc'][0]}'" if first["loc"] else ""
