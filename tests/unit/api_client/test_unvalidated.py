@@ -132,7 +132,15 @@ def test_an_apply_imports_neither_pydantic_nor_rich() -> None:
     assert {"httpx", "pydantic", "rich", "yaml"} & set(result.stdout.split()) == set()
 
 
-def test_a_complete_apply_runs_without_pydantic(cli: CommandLine) -> None:
+@pytest.mark.parametrize("names_a_vm", [False, True])
+def test_a_complete_apply_runs_without_pydantic(cli: CommandLine, names_a_vm: bool) -> None:
+    document = topology()
+    if names_a_vm:  # The plan shows the short name of a stored VM, for which the command asks the daemon.
+        nic = {"network": "lan", "ip": "10.1.0.8/24"}
+        interfaces = {"52:54:00:aa:00:01": nic}
+        document["nodes"]["vm1"] = {"kind": "vm", "domain": "vm1", "bridge": "br-a", "interfaces": interfaces}
+        assert cli.run("apply", "--yes", cli.write("pair.yaml", yaml.safe_dump(document))).code == 0
+        nic["ip"] = "10.1.0.9/24"
     environment = {"VSWITCHCTL_TIME_SCALE": "3", **cli.environment()}
     command = [
         sys.executable,
@@ -142,12 +150,13 @@ def test_a_complete_apply_runs_without_pydantic(cli: CommandLine) -> None:
         "vswitchctl.cli.main",
         "apply",
         "--yes",
-        cli.write_topology(),
+        cli.write("pair.yaml", yaml.safe_dump(document)),
     ]
     result = subprocess.run(
         command, cwd=cli.directory, env=environment, capture_output=True, text=True, check=True
     )
     assert "in sync" in result.stdout
+    assert bool(re.search(r" vm1(?!:52)\b", result.stdout)) == names_a_vm
     assert {"http.client", "httpx", "pydantic", "yaml"} & set(result.stderr.split()) == {"http.client"}
 
 
