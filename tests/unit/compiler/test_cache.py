@@ -87,3 +87,22 @@ def test_an_item_is_cached_until_it_changes_or_disappears(function: Any) -> None
 
 def test_every_fact_is_an_input() -> None:
     assert {value.name for value in FACT_INPUTS} == {spec.name for spec in fields(Facts)}
+
+
+def test_a_value_is_compared_with_the_newest_of_its_equals() -> None:
+    """That one shares the most objects with it. The readers still get the oldest."""
+    compared = []
+
+    def compare(old: list[str], new: list[str]) -> bool:
+        compared.append(old)
+        return old == new
+
+    words = Value[list[str]]("words", compare=compare)
+    versions = [["a"], ["a"], ["a"], ["b"], ["b"]]
+    cache = Cache()
+    results = []
+    for version in versions:
+        cache.set(words, version)
+        results.append(cache.get(words))
+    assert list(map(id, compared)) == list(map(id, versions[:-1]))
+    assert list(map(id, results)) == [id(versions[index]) for index in (0, 0, 0, 3, 3)]
