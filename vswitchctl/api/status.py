@@ -165,7 +165,12 @@ def _collect_own_status(
     A working peer gets a single request, whose reply names its database and the generations that it runs.
     """
     asked_at = time.time()
-    host_replies = _query_peers(peers, scope.peer_names, "/hosts")
+    # Every host asks a host in maintenance, which could not keep a connection open for each.
+    adjacent = neighbours(host.name, scope.stored_hosts)
+    host_replies = {
+        **peers.ask_all(PeerRequest(f"{PREFIX}/hosts", seconds=HEALTH_TIMEOUT, is_periodic=True), adjacent),
+        **_query_peers(peers, scope.peer_names - adjacent, "/hosts"),
+    }
     health_replies = _ask_late_peers(peers, host_replies)
     own_faults = host.health.faults()
     own_health = (fault.as_health() for fault in own_faults)

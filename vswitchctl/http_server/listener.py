@@ -130,7 +130,7 @@ class Acceptor:
         # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
         context: Any = tls
         try:
-            transport, _ = await loop.connect_accepted_socket(
+            transport, protocol = await loop.connect_accepted_socket(
                 create_protocol,
                 connection,
                 ssl=context,
@@ -145,18 +145,27 @@ class Acceptor:
                 self._log_warning(f"refused a connection from client {peer}: {certificate_error}")
             _log.debug("cannot establish a connection with client %s: %s", peer, error)
             return
-        # While the connection is open, keep checking that the CA of the client is still trusted.
         certificate = transport.get_extra_info("peercert")
+        ssl_object = transport.get_extra_info("ssl_object")
         while certificate and not ended.is_set():
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(ended.wait(), REVOCATION_INTERVAL)
-            if not ended.is_set() and not self._accepts_ca(certificate["issuer"]):
+                async with asyncio.timeout(REVOCATION_INTERVAL):
+                    await ended.wait()
+            if not ended.is_set() and not self._may_stay(protocol, certificate, ssl_object.context):
                 transport.abort()
         await ended.wait()
 
-    def _accepts_ca(self, name: object) -> bool:
-        tls = self._listener.tls
-        return tls is not None and any(ca["subject"] == name for ca in tls().get_ca_certs())
+    def _may_stay(self, protocol: BoundedProtocol, certificate: Any, first_context: ssl.SSLContext) -> bool:
+        """Check whether the CA of another host's connection is still trusted.
+
+        A kept connection also ends if a new one might be refused, so that the status check notices that.
+        """
+        assert self._listener.tls is not None  # noqa: S101  # The client has presented a certificate.
+        context = self._listener.tls()
+        if not protocol.is_kept:
+            return any(ca["subject"] == certificate["issuer"] for ca in context.get_ca_certs())
+        is_valid = time.time() < ssl.cert_time_to_seconds(certificate["notAfter"])
+        return context is first_context and is_valid and self._total_slots.free(_ALL_CLIENTS)
 
     def _log_warning(self, text: str) -> None:
         now = time.monotonic()

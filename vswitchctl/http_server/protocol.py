@@ -21,7 +21,12 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from vswitchctl.http_server.limits import MAX_DISCARDED_BYTES, MIN_BODY_RATE, ApiLimits
 from vswitchctl.http_server.peer import Peer
+from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE, Problem
+from vswitchctl.runtime.time_scale import scaled
+
+KEPT_IDLE_TIMEOUT = scaled(60.0)
+"""The idle timeout of a connection that another host has asked to keep, which is three status checks."""
 
 _log = logging.getLogger(__name__)
 
@@ -54,6 +59,8 @@ class BoundedProtocol(H11Protocol):
         super().__init__(*arguments, **named)
         self._limits: ApiLimits = self.app_state["limits"]
         self.on_end: Callable[[], None] | None = None
+        self.is_kept = False
+        """True if the last request came from another host, and asked to keep the connection open."""
         self._step = Step.WORK
         self._timer: asyncio.TimerHandle | None = None
         self._step_started_at = 0.0
@@ -88,6 +95,9 @@ class BoundedProtocol(H11Protocol):
         self._update_timer()
 
     def on_response_complete(self) -> None:
+        is_host = bool(self.app_state["peer"].host)  # Only a verified certificate names a host.
+        self.is_kept = is_host and KEEP_OPEN_HEADER.encode() in dict(self.headers)
+        self.timeout_keep_alive = KEPT_IDLE_TIMEOUT if self.is_kept else self.config.timeout_keep_alive
         super().on_response_complete()
         self._update_timer()
 
@@ -104,7 +114,10 @@ class BoundedProtocol(H11Protocol):
         self._update_timer()
 
     def shutdown(self) -> None:
-        super().shutdown()
+        if self.is_kept:
+            self.transport.abort()  # An orderly end of TLS would wait for a client that is not reading.
+        else:
+            super().shutdown()
         self._update_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:

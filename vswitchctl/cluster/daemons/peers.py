@@ -31,7 +31,7 @@ from vswitchctl.cluster.daemons.api_errors import (
 from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence, is_switched_off
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.model.state.hosts import TENANT_HEADER, PeerRequest, StoredHost
+from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER, TENANT_HEADER, PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import ORIGIN_HEADER
 from vswitchctl.model.views.tokens import CALLER, acts_for_viewer
 from vswitchctl.pki.directory import Directory
@@ -80,7 +80,8 @@ then close a healthy connection (see tcp(7)).
 IDLE_TIMEOUT = 4.0
 """The client keeps an idle HTTP connection for this many seconds.
 
-The value must stay below the server's idle timeout, which is 5 seconds in uvicorn.
+The value must stay below the server's idle timeout, which is 5 seconds in uvicorn. The connection of a
+periodic request is kept until the server closes it.
 """
 
 MAX_CONCURRENT_REQUESTS = 64
@@ -235,6 +236,9 @@ class Peers:
         if host in self._read_safe_hosts() and is_switched_off(address):
             raise PlannedAbsence.of(host)
         headers = _request_headers(peer_request)
+        # An open connection would hide a firewall that blocks only new ones, so probe the port first.
+        if peer_request.is_periodic and not is_switched_off(address):
+            headers[KEEP_OPEN_HEADER] = "1"
         query = [(name, value) for name, value in peer_request.query if name != "host"]
         try:
             http = self._current_client()
@@ -307,6 +311,7 @@ class _PoolKey(NamedTuple):
     address: bytes
     is_small: bool
     for_viewers: bool
+    stays_open: bool
 
 
 class Transport(httpx.BaseTransport):
@@ -329,12 +334,11 @@ class Transport(httpx.BaseTransport):
         A GET request is repeated once if the server closes the connection without a reply.
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
-        for_viewers = acts_for_viewer()
-        key = _PoolKey(request.url.netloc, is_small, for_viewers)
+        key = _PoolKey(request.url.netloc, is_small, acts_for_viewer(), KEEP_OPEN_HEADER in request.headers)
         pool = self._pools.get(key)
         if pool is None:
             # With `setdefault`, two threads that get here at the same time use the same pool.
-            pool = self._pools.setdefault(key, self._create_pool(is_small, for_viewers))
+            pool = self._pools.setdefault(key, self._create_pool(key))
         start = time.monotonic()
         try:
             return pool.handle_request(request)
@@ -347,11 +351,12 @@ class Transport(httpx.BaseTransport):
         # A healthy server may close an idle connection just as a request is sent (RFC 9112 section 9.5).
         return pool.handle_request(request)
 
-    def _create_pool(self, is_small: bool, for_viewers: bool) -> httpx.HTTPTransport:
-        viewer_limit = MAX_SMALL_VIEWER_REQUESTS if is_small else MAX_LARGE_VIEWER_REQUESTS
-        max_connections = viewer_limit if for_viewers else None
-        limits = httpx.Limits(max_connections=max_connections, keepalive_expiry=IDLE_TIMEOUT)
-        options = WATCHED if is_small else KEEPALIVE_OPTIONS
+    def _create_pool(self, key: _PoolKey) -> httpx.HTTPTransport:
+        viewer_limit = MAX_SMALL_VIEWER_REQUESTS if key.is_small else MAX_LARGE_VIEWER_REQUESTS
+        max_connections = viewer_limit if key.for_viewers else None
+        idle_timeout = None if key.stays_open else IDLE_TIMEOUT
+        limits = httpx.Limits(max_connections=max_connections, keepalive_expiry=idle_timeout)
+        options = WATCHED if key.is_small else KEEPALIVE_OPTIONS
         return httpx.HTTPTransport(self._context, trust_env=False, limits=limits, socket_options=options)
 
     def close(self) -> None:

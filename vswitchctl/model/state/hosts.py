@@ -8,6 +8,9 @@ from typing import Final, NamedTuple
 
 from vswitchctl.runtime.time_scale import scaled
 
+KEEP_OPEN_HEADER: Final = "vswitchctl-keep-open"
+"""With this header, another host asks that its connection stay open until its next periodic request."""
+
 TENANT_HEADER: Final = "Vswitchctl-Tenant"
 """The HTTP header that restricts a request between hosts to one tenant.
 
@@ -53,7 +56,8 @@ class TunnelReport(NamedTuple):
 class PeerRequest:
     """An API request that asks another host's daemon about its own host.
 
-    `tenant` optionally limits the reply to one tenant. `seconds` is the read timeout.
+    `tenant` optionally limits the reply to one tenant. `seconds` is the read timeout. A GET request that
+    `is_periodic` leaves its connection open for the next one.
     """
 
     path: str
@@ -63,3 +67,4 @@ class PeerRequest:
     content: bytes = b""
     tenant: str = ""
     seconds: float = scaled(30.0)
+    is_periodic: bool = False
