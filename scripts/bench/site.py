@@ -2,8 +2,8 @@
 
 Each host runs a real daemon in a lab. For each task, the benchmark reports the elapsed time, the CPU time of
 one daemon, averaged over the hosts and over the bystanders, and the CPU time of all processes of the site.
-The first host gets each request and the last host each new namespace, so the others are the bystanders. The
-results are medians. The last line of the output is JSON.
+The first host gets each request and the last host each new namespace, so the others are the bystanders. Each
+site settles before its first task. The results are medians, and the last line of the output is JSON.
 
 plan        `vswitchctl plan` with the unchanged file.
 apply_node  `vswitchctl apply` with one more namespace in the file, from the start of Python to its exit. It
@@ -14,7 +14,8 @@ add_port    One more namespace through the REST API, until all hosts have instal
 chain       The same until only the namespace's host has its flows, while the bystanders' daemons are paused.
             This approximates a site in which each host has its own processors.
 change_acl  One changed ACL through the REST API, until all hosts have installed its flows.
-idle        No command. Every other CPU time includes this much background work.
+idle        No command. It always runs, because its cost is subtracted from a bystander's in the other tasks.
+            The other CPU times include this background work.
 idle_cost   The CPU time of an idle minute, for each second and host. Only clustered OVN is compared. This
             task takes several minutes and has no rounds, so --rounds turns it off.
 
@@ -45,7 +46,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from scripts.bench.helpers import site_topology
-from scripts.bench.helpers.site_idle import measure_idle
+from scripts.bench.helpers.site_idle import SETTLE_SECONDS, measure_idle
 from scripts.bench.helpers.site_topology import NAME, PROBE_NETWORK, WEB_PORTS, Endpoint
 from scripts.bench.helpers.usage import cpu_seconds, resident_kb
 from scripts.bench.peers import ovn
@@ -74,7 +75,8 @@ Rounds = Mapping[str, int]
 
 ROUNDS: Rounds = {
     "idle_cost": 1,
-    **dict.fromkeys(("idle", "plan", "apply_acls", "show_hosts"), 5),
+    "idle": 9,
+    **dict.fromkeys(("plan", "apply_acls", "show_hosts"), 5),
     **dict.fromkeys(("apply_node", "add_port", "chain", "change_acl"), 15),
 }
 
@@ -123,6 +125,12 @@ class Cost(NamedTuple):
     daemon_cpu: float
     bystander_cpu: float
     site_cpu: float
+
+    def above(self, idle: Cost) -> Cost:
+        """Return the cost without what an idle bystander uses in the same time."""
+        interval = 1000 * SETTLE_INTERVAL
+        idle_share = idle.bystander_cpu / (idle.elapsed + interval)
+        return self._replace(bystander_cpu=self.bystander_cpu - idle_share * (self.elapsed + interval))
 
     def report(self, size: str, task: str) -> dict[str, float]:
         """Print the cost, and return it as figures."""
@@ -178,7 +186,13 @@ def measure(
     return Cost(*(1000 * statistics.median(column) for column in zip(*samples, strict=True)))
 
 
-def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds) -> dict[str, float]:
+def measure_idle_round(daemons: Sequence[int], rounds: Rounds) -> Cost:
+    return measure(lambda: None, rounds.get("idle", ROUNDS["idle"]), daemons)
+
+
+def measure_lab(
+    stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, settle: float
+) -> dict[str, float]:
     """Start the site in a lab, and measure each task there."""
     file = directory / "site.yaml"
     lab = f"bench-{os.getpid()}"
@@ -221,12 +235,15 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
     def record(name: str, task: Callable[[], object], prepare: Callable[[], object] = lambda: None) -> None:
         if name in rounds:
             cost = measure(task, rounds[name], daemons, prepare, pauses_bystanders=name == "chain")
-            figures.update(cost.report(f"{hosts}x{vms}", name))
+            figures.update(cost.above(idle).report(f"{hosts}x{vms}", name))
 
     apply = partial(command, "apply", str(file), "--yes")
     if "idle_cost" in rounds:
         figures |= measure_idle(hosts, daemons)
-    record("idle", lambda: None)
+    else:
+        time.sleep(settle)
+    idle = measure_idle_round(daemons, rounds)
+    figures |= idle.report(f"{hosts}x{vms}", "idle")
     record("plan", partial(command, "plan", str(file)))
     record("apply_node", apply, partial(write_file, changes.next_namespace))
     record("apply_acls", apply, partial(write_file, changes.next_web_ports))
@@ -241,42 +258,44 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
 
 
 def measure_ovn(
-    stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, members: int = 0
+    stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, settle: float, members: int = 0
 ) -> dict[str, float]:
     """Start the same site in OVN, and measure the tasks that it has. `OvnSite` describes `members`."""
     site = OvnSite(stack, directory, hosts, vms, members)
     changes = Changes(hosts)
     tasks: dict[str, Callable[[], object]] = {
-        "idle": lambda: None,
         "add_port": lambda: site.add_namespace(changes.next_namespace()),
         "chain": lambda: site.add_namespace(changes.next_namespace(), awaits_all=False),
         "change_acl": lambda: site.set_web_ports(changes.next_web_ports()),
     }
-    time.sleep(SETTLE_INTERVAL)
+    product_name = "ovn_cluster" if members else "ovn"
     figures: dict[str, float] = {}
     if members and "idle_cost" in rounds:
         site.set_bfd_interval(DEFAULT_BFD_INTERVAL_MS)
         figures |= measure_idle(hosts, prefix="ovn_cluster_slow_failover_")
         site.set_bfd_interval(BFD_INTERVAL_MS)
         figures |= measure_idle(hosts, prefix="ovn_cluster_")
+    else:
+        time.sleep(settle)
+    idle = measure_idle_round(site.controllers(), rounds)
+    figures |= idle.report(f"{hosts}x{vms}", f"{product_name}_idle")
     for task in filter(rounds.__contains__, tasks):
-        name = f"{'ovn_cluster' if members else 'ovn'}_{task}"
         cost = measure(tasks[task], rounds[task], site.controllers(), pauses_bystanders=task == "chain")
-        figures |= cost.report(f"{hosts}x{vms}", name)
+        figures |= cost.above(idle).report(f"{hosts}x{vms}", f"{product_name}_{task}")
     site.check(changes.last_namespace, changes.web_ports[-1])
     return figures
 
 
-def measure_size(hosts: int, vms: int, rounds: Rounds, *, with_ovn: bool) -> dict[str, float]:
+def measure_size(hosts: int, vms: int, rounds: Rounds, settle: float, *, with_ovn: bool) -> dict[str, float]:
     """Measure vswitchctl and then each arrangement of OVN, one at a time."""
     figures: dict[str, float] = {}
 
-    def run(measure_site: Callable[[ExitStack, Path, int, int, Rounds], dict[str, float]]) -> None:
+    def run(measure_site: Callable[[ExitStack, Path, int, int, Rounds, float], dict[str, float]]) -> None:
         with (
             tempfile.TemporaryDirectory(prefix="vb", dir=MEMORY_DIRECTORY) as directory,
             ExitStack() as stack,
         ):
-            figures.update(measure_site(stack, Path(directory), hosts, vms, rounds))
+            figures.update(measure_site(stack, Path(directory), hosts, vms, rounds, settle))
 
     run(measure_lab)
     if with_ovn:
@@ -298,7 +317,10 @@ def main() -> None:
     )
     parser.add_argument("--tasks", nargs="+", choices=list(ROUNDS), default=list(ROUNDS), metavar="TASK")
     parser.add_argument(
-        "--rounds", type=int, help="default: 15 for apply_node, add_port, chain and change_acl, otherwise 5"
+        "--rounds", type=int, help="default: 15 for apply_node, add_port, chain and change_acl, else 5 or 9"
+    )
+    parser.add_argument(
+        "--settle", type=float, default=SETTLE_SECONDS, help="the seconds before a site's first task"
     )
     options = parser.parse_args()
     rounds = {task: options.rounds or ROUNDS[task] for task in options.tasks}
@@ -310,14 +332,16 @@ def main() -> None:
     ratios = {}
     for hosts, vms in options.sizes:
         label = f"{hosts}x{vms}"
-        results = measure_size(hosts, vms, rounds, with_ovn=has_ovn and hosts <= MAX_OVN_HOSTS)
+        results = measure_size(
+            hosts, vms, rounds, options.settle, with_ovn=has_ovn and hosts <= MAX_OVN_HOSTS
+        )
         figures |= {f"{name}_{label}": round(value, 1) for name, value in results.items()}
         for task, peer in product(OVN_TASKS, ("ovn", "ovn_cluster")):
             if task in rounds and f"{peer}_{OVN_TASKS[task]}_ms" in results:
                 peer_ms = results[f"{peer}_{OVN_TASKS[task]}_ms"]
                 ratios[f"{task}_{label}_vs_{peer}"] = results[f"{task}_ms"] / peer_ms
-        peer_cpu = results.get("ovn_cluster_add_port_bystander_cpu_ms")
-        if peer_cpu:
+        peer_cpu = results.get("ovn_cluster_add_port_bystander_cpu_ms", 0)
+        if peer_cpu > 0:
             ratios[f"bystander_cpu_{label}_vs_ovn_cluster"] = results["add_port_bystander_cpu_ms"] / peer_cpu
         if "ovn_cluster_idle_site_ms_per_s" in results:
             idle_ratio = results["idle_site_ms_per_s"] / results["ovn_cluster_idle_site_ms_per_s"]
