@@ -76,7 +76,7 @@ in lib/meta-flow.c of Open vSwitch.
 """
 
 
-def _shared_flows(owner: Owner, closed_prefixes: Sequence[str]) -> Iterator[Flow]:
+def _shared_flows(owner: Owner, closed_prefixes: Sequence[str], has_helpers: bool) -> Iterator[Flow]:
     flow_cookie = cookie(owner)
     for prefix in map(ip_network, closed_prefixes):
         destination = int(prefix.network_address), int(prefix.netmask)
@@ -90,15 +90,15 @@ def _shared_flows(owner: Owner, closed_prefixes: Sequence[str]) -> Iterator[Flow
     yield flow(DNS_CONNECTION, RENEWED, renewed, [load(DNS_UNLABELLED, 1)], ACL_FROM, cookie=flow_cookie)
     yield flow(DNS_CONNECTION, REPLY, {f.CT_STATE: (RPL, RPL)}, (), ACL_FROM, cookie=flow_cookie)
     yield flow(DNS_CONNECTION, 0, {}, (), ACL_FROM, cookie=flow_cookie)
-    yield from _labelling_flows(flow_cookie)
+    yield from _labelling_flows(flow_cookie, has_helpers)
 
 
-def _labelling_flows(flow_cookie: int) -> Iterator[Flow]:
+def _labelling_flows(flow_cookie: int, has_helpers: bool) -> Iterator[Flow]:
     """Yield the flows that store the DNS name in the ct_label of an allowed connection."""
     store_name = move(DNS_NAME, NAME_LABEL)
     allowed: Match = {DNS_UNLABELLED: 1, DENIED: 0}
     for ip in IPS:
-        for priority, match, actions in FROM.openings(ip, store_name):
+        for priority, match, actions in FROM.openings(ip, store_name, has_helpers=has_helpers):
             opening: Match = {**match, **allowed, f.CT_STATE: (NEW, NEW | REL), ENDED_MARK: 0}
             # The labelling flows keep the order of the ordinary flows, whose lowest priority is `ALLOWED`.
             label_priority = LABEL_NEW + (priority - ALLOWED)
@@ -156,7 +156,7 @@ class DnsRules(BuiltFromParts):
 
     name: str = "dns_rules"
     tables: tuple[Table, ...] = (DNS_CONNECTION, DNS_RULES, DNS_LEARNED)
-    reads: tuple[str, ...] = ("owner", "ports", "acl_sets", "features")
+    reads: tuple[str, ...] = ("owner", "ports", "acl_sets", "features", "has_helpers")
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         closed_prefixes = switch.features.get("dns_rules")
@@ -169,7 +169,7 @@ class DnsRules(BuiltFromParts):
                 sets_with_names.add(acl_set.number)
                 yield Part(("set", acl_set.number), (acl_set.owner, acl_set.number, rules), _set_flows)
         if sets_with_names:
-            yield Part("shared", (switch.owner, closed_prefixes), _shared_flows)
+            yield Part("shared", (switch.owner, closed_prefixes, switch.has_helpers), _shared_flows)
             yield Parts(
                 [port for port in switch.ports if port.acl and port.acl.set in sets_with_names], _port_part
             )

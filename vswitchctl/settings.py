@@ -291,6 +291,15 @@ class Settings(BaseModel):
             "stopped, because they slow down new connections there. Default: auto."
         ),
     )
+    ftp_helpers: Literal["auto", "on", "off"] = Field(
+        "auto",
+        description=(
+            "Whether NAT and ACLs let the data transfers of FTP and TFTP follow their control connections: "
+            "auto, on or off. With auto, the helpers are off only on the userspace datapath of an Open "
+            "vSwitch without the fix for CVE-2026-34956, unless the host was upgraded from release 0.12.0 or "
+            "older. Default: auto."
+        ),
+    )
     libvirt_uris: str = Field(
         "qemu:///system",
         description=(

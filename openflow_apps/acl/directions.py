@@ -170,12 +170,15 @@ class Direction:
         The key says whether the interface has ACL rules in this direction. If so, non-IP frames are dropped.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
-        self._shared_templates = [
-            *self._exemption_templates(),
-            *self._untracked_icmp_templates(),
-            *self._commit_templates(),
-            *recovered.templates(),
-        ]
+        self._shared_templates = {
+            has_helpers: [
+                *self._exemption_templates(),
+                *self._untracked_icmp_templates(),
+                *self._commit_templates(has_helpers),
+                *recovered.templates(),
+            ]
+            for has_helpers in (False, True)
+        }
         self._acl_table_templates = [
             *self._state_templates(),
             *recovered.unanswered(),
@@ -232,7 +235,7 @@ class Direction:
             yield Template(self.acl, ENDED, blocked)
             yield Template(self.acl, _ALLOWED_FRAGMENT, later_fragment, goto=self.commit)
 
-    def _commit_templates(self) -> Iterator[Template]:
+    def _commit_templates(self, has_helpers: bool) -> Iterator[Template]:
         """Yield the flow templates that add allowed connections to conntrack.
 
         The flows also block or unblock an existing connection if the ACL rules have changed.
@@ -246,7 +249,7 @@ class Direction:
             family: Match = {f.ETH_TYPE: ip}
             no_longer_allowed: Match = {**family, DENIED: 1, **is_open}
             yield Template(self.commit, REVOKED, no_longer_allowed, [block])
-            for priority, match, actions in self.openings(ip):
+            for priority, match, actions in self.openings(ip, has_helpers=has_helpers):
                 yield Template(self.commit, priority, match, actions, goto=NEXT)
             # A related connection, such as FTP data, keeps the marks of its control connection.
             data_connection: Match = {**family, f.CT_STATE: _match_flags(NEW, REL)}
@@ -257,13 +260,15 @@ class Direction:
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
-    def openings(self, ethertype: int, *more_marks: Action) -> Iterator[_CommitFlow]:
+    def openings(self, ethertype: int, *more_marks: Action, has_helpers: bool) -> Iterator[_CommitFlow]:
         """Yield the parts of each flow that commits the opening (first) packet of a connection."""
         opener_mark = [] if self.inbound else [load(OPENER_MARK, 1)]
         marks = [*opener_mark, load(COMMITTED_MARK, 1), *more_marks]
         new: Match = {f.ETH_TYPE: ethertype, f.CT_STATE: _match_flags(NEW)}
         record_commit = [] if self.inbound else [record_commit_action()]
         yield _CommitFlow(ALLOWED, new, [ct(ZONE, commit=True, execute=marks), *record_commit])
+        if not has_helpers:
+            return
         for protocol, (server_field, server_port) in HELPERS.items():
             commit = ct(ZONE, commit=True, execute=marks, helper=server_port)
             to_server: Match = {**new, f.IP_PROTO: protocol, server_field: server_port}
@@ -295,14 +300,16 @@ class Direction:
         yield Template(self.commit, STATELESS_REJECT, {REJECTED: 1, DENIED: 0})
         yield Template(self.commit, REFUSED_WITH_REPLY, {**needs_reply, DENIED: 1}, send_reply)
 
-    def shared_flows(self, flow_cookie: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
+    def shared_flows(
+        self, flow_cookie: int, *, tracked: bool, rejecting: bool, has_helpers: bool
+    ) -> Iterator[Flow]:
         """Yield the conntrack flows that all ports of a bridge share.
 
         A bridge without ACLs needs only two default flows.
         """
         templates = list(self._default_templates)
         if tracked:
-            templates += self._shared_templates
+            templates += self._shared_templates[has_helpers]
         if rejecting:
             templates += self._templates_for_rejects
         for template in templates:

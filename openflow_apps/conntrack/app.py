@@ -80,9 +80,13 @@ def _port_part(port: SwitchPort) -> Part:
     return Part(port.ofport, (port.ofport, port.acl), _port_flows)
 
 
-def _shared_flows(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
+def _shared_flows(
+    owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool, has_helpers: bool
+) -> Iterator[Flow]:
     for direction, rejecting in ((FROM, rejects_out), (TO, rejects_in)):
-        yield from direction.shared_flows(cookie(owner), tracked=tracked, rejecting=rejecting)
+        yield from direction.shared_flows(
+            cookie(owner), tracked=tracked, rejecting=rejecting, has_helpers=has_helpers
+        )
 
 
 @dataclass(frozen=True)
@@ -91,7 +95,15 @@ class Conntrack(BuiltFromParts):
 
     name: str = "conntrack"
     tables: tuple[Table, ...] = (CT_FROM, ACL_SET_FROM, COMMIT_FROM, CT_TO, ACL_SET_TO, COMMIT_TO)
-    reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services", "local_links")
+    reads: tuple[str, ...] = (
+        "owner",
+        "networks",
+        "ports",
+        "carried",
+        "services",
+        "local_links",
+        "has_helpers",
+    )
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.REJECT_SENDER: reject_outbound,
@@ -109,7 +121,8 @@ class Conntrack(BuiltFromParts):
             coverages = {port.acl.coverage for port in with_acls if port.acl is not None}
             rejects_in = any(coverage.rejects_in for coverage in coverages)
             rejects_out = any(coverage.rejects_out for coverage in coverages)
-            yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _shared_flows)
+            inputs = switch.owner, bool(with_acls), rejects_in, rejects_out, switch.has_helpers
+            yield Part("shared", inputs, _shared_flows)
         if switch.services and with_acls:
             yield Part("services", (switch.owner,), _service_exemption_flows)
         for link in switch.local_links:

@@ -56,6 +56,8 @@ INBOUND = Direction(NAT_IN, NAT_IN_DONE, NAT_IN_REPEATED)
 
 
 def available_helpers(router: SwitchNat) -> tuple[Helper, ...]:
+    if not router.has_helpers:
+        return ()
     return tuple(helper for helper in HELPERS if router.missing_modules.isdisjoint(helper.modules))
 
 

@@ -70,8 +70,10 @@ from tests.support.waiting import until
 
 
 def install_the_package(site: Site) -> None:
-    """Follow docs/how-to/install.md."""
+    """Follow docs/how-to/install.md, and turn on the helper that TFTP needs on the userspace datapath."""
     site.on_each_hypervisor(lambda host: host.install_package(site.package))
+    turn_on = "echo 'ftp_helpers = on' >>/etc/vswitchctl/vswitchctl.conf && vswitchctl restart"
+    site.on_each_hypervisor(lambda host: host.run(f"mkdir -p /etc/vswitchctl && {turn_on}"))
 
 
 def let_libvirt_listen(site: Site) -> None:

@@ -19,6 +19,7 @@ from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.tunnel_routes import TunnelRoutes
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.entity_id import EntityId, Section
+from vswitchctl.model.helper_policy import HelperPolicy, datapaths_without_helpers
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_guard import HostGuard, SiteAddresses
@@ -213,6 +214,7 @@ class HostState:
         uplink_devices: UplinkDevices | None = None,
         missing_modules: frozenset[str] = frozenset(),
         read_site_addresses: Callable[[], SiteAddresses] = SiteAddresses,
+        helper_policy: HelperPolicy = "on",
     ) -> None:
         """Set up the drivers and caches for one host.
 
@@ -238,6 +240,7 @@ class HostState:
         self._prepared = PreparedStates()
         self._system_datapath = system_datapath
         self._missing_modules = missing_modules
+        self._helper_policy = helper_policy
         self._read_site_addresses = read_site_addresses
         # Caches compare their inputs by identity. `Latest` reuses a function's last result for the same
         # arguments, and `Steady` returns the previous object in place of an equal one.
@@ -302,6 +305,7 @@ class HostState:
             self._missing_modules,
             FAILED_PROBES.value_in(self.submitted),
             self._same_namespaces(netlink.foreign_namespaces),
+            datapaths_without_helpers(self._helper_policy, ovs.version),
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:

@@ -333,10 +333,11 @@ class RowReader:
                 if port is not None:
                     draft.add_port(port_row, port, row, bridge)
         root = next(iter(tables["Open_vSwitch"].rows.values()), None)
+        version = (optional_value(root.ovs_version) or "") if root else ""
         return Snapshot(
             seqno=seqno,
-            observed=_build_observed_state(draft, frozenset(root.datapath_types if root else ())),
-            version=(optional_value(root.ovs_version) or "") if root else "",
+            observed=_build_observed_state(draft, frozenset(root.datapath_types if root else ()), version),
+            version=version,
             bridges=draft.bridges,
             ports=draft.ports,
             interfaces=frozenset(draft.interfaces),
@@ -383,7 +384,9 @@ def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     return not types or any(kind != "netdev" for kind in types)
 
 
-def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str]) -> ObservedOvs:
+def _build_observed_state(
+    draft: _SnapshotBuilder, datapath_types: frozenset[str], version: str
+) -> ObservedOvs:
     return ObservedOvs(
         owned=draft.state,
         ofports=draft.ofports,
@@ -397,6 +400,7 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
         datapath_types=datapath_types,
         foreign=tuple(sorted(draft.foreign, key=lambda foreign: (foreign.kind, foreign.name))),
         foreign_ports=draft.foreign_ports,
+        version=version,
     )
 
 

@@ -1,4 +1,4 @@
-"""Find the ports whose conntrack zones contain connections that were transferred from another host."""
+"""Find the bridges that use conntrack helpers, and the ports with connections from another host."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import CompileHooks
-from vswitchctl.compiler.inputs import TRANSFERRED_ZONES
+from vswitchctl.compiler.inputs import TRANSFERRED_ZONES, WITHOUT_HELPERS
 from vswitchctl.compiler.switch_ports import switch_ports
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.switch import PortAcl, SwitchPort
 
 
@@ -23,4 +25,10 @@ def _transferred(
     }
 
 
-HOOKS = CompileHooks(flow_only_fields={"carried": _transferred})
+@step(host_wiring, WITHOUT_HELPERS, compare=True)
+def bridge_helpers(wiring: Wiring, datapaths: frozenset[str]) -> dict[str, bool]:
+    """Return for each bridge whether it uses the helpers for FTP and TFTP."""
+    return {name: bridge.datapath_type not in datapaths for name, bridge in wiring.ovs.bridges.items()}
+
+
+HOOKS = CompileHooks(flow_only_fields={"carried": _transferred, "has_helpers": bridge_helpers})

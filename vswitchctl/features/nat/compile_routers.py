@@ -14,6 +14,7 @@ from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.inputs import MISSING_MODULES, SYSTEM_DATAPATH
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
+from vswitchctl.features.conntrack.compile import bridge_helpers
 from vswitchctl.features.lan.compile_active_gateway import bridge_gateways
 from vswitchctl.features.nat.health_checks.compile_targets import checked_translations
 from vswitchctl.model.switch import LanGateway, SwitchNat
@@ -31,11 +32,12 @@ def _missing_modules(
     }
 
 
-@step(checked_translations, bridge_gateways, _missing_modules)
+@step(checked_translations, bridge_gateways, _missing_modules, bridge_helpers)
 def bridge_nats(
     translations: Mapping[str, Sequence[SwitchNat]],
     gateways: Mapping[str, Sequence[LanGateway]],
     missing: Mapping[str, frozenset[str]],
+    has_helpers: Mapping[str, bool],
 ) -> dict[str, tuple[SwitchNat, ...]]:
     """Return the NAT routers of each bridge, each marked as active or standby on this host.
 
@@ -48,6 +50,7 @@ def bridge_nats(
                 router,
                 answers=not router.host or router.tag in active_tags,
                 missing_modules=missing.get(bridge, frozenset()),
+                has_helpers=has_helpers.get(bridge, True),
             )
             for router in routers
         )

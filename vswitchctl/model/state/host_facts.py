@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from vswitchctl.model.helper_policy import HelperPolicy
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.libvirt_hooks import HookState
@@ -252,3 +253,4 @@ class HostFacts:
     only_errors: bool = False
     backup: BackupFact | None = None
     protections: tuple[ProtectionView, ...] = ()
+    helper_policy: HelperPolicy = "on"

@@ -15,6 +15,7 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import RemoteSwitch
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.helper_policy import HelperPolicy
 from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.host_state import HostState
@@ -55,6 +56,7 @@ class SwitchConnections:
         directory: Path,
         openflow: Callable[..., OpenFlowDriver],
         holders_dir: Path | None = None,
+        helper_policy: HelperPolicy = "on",
     ) -> None:
         """Create the drivers and the reconcile loop for a remote switch.
 
@@ -80,8 +82,16 @@ class SwitchConnections:
             ovs = self._ports
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
+        if self._ovsdb is None and helper_policy == "auto":  # OpenFlow alone does not reveal the datapath.
+            helper_policy = "on"
         state = HostState(
-            NoKernel(), ovs, Compiler(apps), system_datapath, host=place, hang_timeout=REMOTE_HANG_TIMEOUT
+            NoKernel(),
+            ovs,
+            Compiler(apps),
+            system_datapath,
+            host=place,
+            hang_timeout=REMOTE_HANG_TIMEOUT,
+            helper_policy=helper_policy,
         )
         self.loop = Loop(
             ReadOnlyIntentStore(intents.read),

@@ -19,7 +19,7 @@ SHARED_SETTINGS: Final = (
     *("api_connections", "api_connections_per_peer"),
     *("api_head_seconds", "api_body_seconds", "api_write_seconds"),
     *("peer_listen", "intent_remote", "intent_port", "election_timer"),
-    *("system_ovs_rundir", "ovs_remote", "ovs_rundir", "connection_limits", "libvirt_uris"),
+    *("system_ovs_rundir", "ovs_remote", "ovs_rundir", "connection_limits", "ftp_helpers", "libvirt_uris"),
 )
 """The settings that hold no secret. `api_key` is the path of a file."""
 

@@ -1,0 +1,58 @@
+"""Note in a trace that the flows give a control connection of FTP or TFTP no conntrack helper."""
+
+from __future__ import annotations
+
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.model.document.nat import HELPERS
+from vswitchctl.model.helper_policy import describe_choice
+from vswitchctl.model.views.trace import Way
+from vswitchctl.pipeline.cookies import is_ours
+
+
+def note_missing_helper(way: Way, hosts: Hosts, packet: Packet, walk: Walk) -> Way:
+    """Add the note to a delivered packet. The flows tell, because each host has its own setting."""
+    helpers = [
+        helper for helper in HELPERS if packet.fields.get(f"{helper.protocol}_dst") == str(helper.port)
+    ]
+    if not helpers or way.verdict != "delivered" or _changes_server_port(walk):
+        return way
+    bridge = _find_bridge_without_helper(walk)
+    if not bridge:
+        return way
+    name = helpers[0].name.upper()
+    host = hosts.host_of(bridge) or hosts.names.host
+    note = (
+        f"host {host} does not use the {name} helper, so its NAT and ACLs do not let the data transfer "
+        f"follow this connection. To turn the helper on there, {describe_choice('on')}"
+    )
+    spec = hosts.names.bridges.get(bridge)
+    if spec is not None and spec.datapath_type == "system":
+        note += ". 'vswitchctl doctor' names any kernel module that it lacks"
+    return way.model_copy(update={"note": note, "missing_helper": name})
+
+
+def _changes_server_port(walk: Walk) -> bool:
+    """Check for a port forward to another port, which gets no helper whatever the setting is."""
+    for translation in walk.translations:
+        _, old_port = translation.before
+        _, new_port = translation.after
+        if translation.side == "dst" and old_port != new_port:
+            return True
+    return False
+
+
+def _find_bridge_without_helper(walk: Walk) -> str:
+    committing = set[str]()
+    helping = set[str]()
+    for step in walk.steps:
+        is_later_packet = "+est" in step.match or "+rel" in step.match
+        if is_later_packet or not is_ours(step.cookie):
+            continue
+        for action in step.actions:
+            if action.startswith("ct(commit"):
+                committing.add(step.bridge)
+                if "alg=" in action:
+                    helping.add(step.bridge)
+    return min(committing - helping, default="")
