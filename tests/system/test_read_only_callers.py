@@ -6,13 +6,14 @@ import json
 import re
 import select
 import socket
-import ssl
+from functools import partial
 
 import httpx
 import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
+from tests.support.daemon.tokens import listen_on_tcp, viewer_client
 from tests.support.scenarios.nat import outside
 from tests.support.traffic.pings import ping
 from tests.support.waiting import until
@@ -101,24 +102,11 @@ FOREIGN = r"10\.7[678]\.\d|fd7[67]::|203\.0\.113\.|198\.51\.100\.(?:77|0/)|0xc63
 @pytest.fixture
 def client(stack, tmp_path):
     """Yield a function that returns an API client with a new viewer token."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    stack.cli("pki", "init")
-    stack.cli("pki", "issue", "--here")
-    stack.env["VSWITCHCTL_API_LISTEN"] = address
-    stack.cli("down")
-    stack.cli("up")
-
-    def connect(*options: str) -> httpx.Client:
-        secret = stack.json("token", "create", "--role", "viewer", *options)["secret"]
-        context = ssl.create_default_context(cafile=stack.state_dir / "pki" / "ca.crt")
-        headers = {"Authorization": f"Bearer {secret}"}
-        return httpx.Client(base_url=f"https://{address}/api/v1", verify=context, headers=headers, timeout=60)
-
+    address = listen_on_tcp(stack)
     with outside():
         (tmp_path / "shared.yaml").write_text(TOPOLOGY)
         stack.apply(tmp_path / "shared.yaml")
-        yield connect
+        yield partial(viewer_client, stack, address)
         stack.cli("destroy", "shared", "--yes")
 
 

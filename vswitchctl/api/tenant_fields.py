@@ -88,11 +88,11 @@ VISIBLE: Final[dict[type, str]] = {
     objects.SubnetView: "topology network entity tenant subnet ranges dhcp size used reserved free source",
     trace.EqualPath: "bridges verdict links",
     trace.FaultView: "topology entity kind name",
-    trace.Hop: "bridge table priority match actions words cookie rule",
+    trace.Hop: "bridge table",
     trace.Prediction: "min_delay max_delay jitter min_rate max_rate min_loss max_loss",
-    trace.Stage: "kind stops host bridge to_host rule vlan vni hops unmatched",
+    trace.Stage: "kind stops host bridge to_host vlan vni hops unmatched",
     trace.TraceView: "topology source delivered round_trip",
-    trace.Way: "bridge verdict decided states paths untraced_paths prediction",
+    trace.Way: "bridge verdict decided states paths untraced_paths prediction missing_helper",
     vms.NicView: (
         "mac type model source portgroup mtu link_up warning device bridge topology entity network status "
         "code addresses addresses_from"
