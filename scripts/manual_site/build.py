@@ -47,7 +47,7 @@ def install(checkout: Path = CHECKOUT) -> None:
 
 
 def _source_checksum(checkout: Path) -> str:
-    sources = [checkout / name for name in (*published_files(checkout), ICON, "requirements-build.txt")]
+    sources = [checkout / name for name in (*published_files(checkout), ICON, "requirements/build.txt")]
     for folder in (checkout / "docs", HERE):
         sources += sorted(folder.rglob("[!.]*"))
     digest = hashlib.sha256()

@@ -12,7 +12,7 @@ from tests.support.installed.checkout import CHECKOUT, NotPreparedError, native_
 
 SOURCES = (
     *("vswitchctl", "openflow_apps", "topologies", "pyproject.toml", "setup.py", "README.md", "LICENSE"),
-    *("requirements.txt", "requirements-build.txt", "scripts/package", "scripts/packaging", "scripts/lib"),
+    *("requirements.txt", "requirements/build.txt", "scripts/package", "scripts/packaging", "scripts/lib"),
     *("scripts/build-manual", "scripts/manual_site"),
     *("docs", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"),
 )

@@ -1,10 +1,12 @@
-"""The lock of the dependencies, `requirements*.txt`, as scripts/lock writes it."""
+"""The declared dependencies, and their locks as scripts/lock writes them."""
 
 from __future__ import annotations
 
+import ast
 import re
+import sys
 import tomllib
-from importlib.metadata import distributions
+from importlib.metadata import distributions, packages_distributions
 from typing import NamedTuple
 
 import pytest
@@ -14,7 +16,8 @@ from packaging.utils import canonicalize_name
 
 from tests.support.paths import ROOT
 
-RUNNING, TESTING = "requirements.txt", "requirements-test.txt"
+RUNNING, TESTING = "requirements.txt", "requirements/test.txt"
+PACKAGES = {"vswitchctl", "openflow_apps"}
 SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
 PIN = re.compile(r"(?P<name>[a-z0-9][a-z0-9._-]*)==(?P<version>\S+)(?: ; (?P<marker>[^\\]+))? \\")
 HASH = re.compile(r" {4}--hash=sha256:[0-9a-f]{64}( \\)?")
@@ -45,11 +48,45 @@ def python(version: str) -> Environment:
 
 def test_the_lock_pins_by_hash_and_names_no_index_and_no_path() -> None:
     """Each line is a comment, a pin or a hash; nothing says where packages come from."""
-    for path in ROOT.glob("requirements*.txt"):
+    for path in (ROOT / RUNNING, *ROOT.glob("requirements/*.txt")):
         lines = [line for line in path.read_text().splitlines() if line and not line.lstrip().startswith("#")]
         assert lines, path.name
         other = [line for line in lines if not (PIN.fullmatch(line) or HASH.fullmatch(line))]
         assert not other, f"{path.name}: {other}"
+
+
+def declared() -> dict[str, Requirement]:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    return {canonicalize_name(one.name): one for one in map(Requirement, project["dependencies"])}
+
+
+def imported_modules() -> set[str]:
+    """Return the top-level modules that the product imports anywhere, even inside a function."""
+    modules = set()
+    for package in PACKAGES:
+        for path in (ROOT / package).rglob("*.py"):
+            for node in ast.walk(ast.parse(path.read_text())):
+                if isinstance(node, ast.Import):
+                    modules.update(alias.name for alias in node.names)
+                elif isinstance(node, ast.ImportFrom) and not node.level:
+                    modules.add(node.module)
+    return {module.partition(".")[0] for module in modules}
+
+
+@pytest.mark.ci  # It is too slow for the quick tier.
+def test_the_declared_libraries_are_the_imported_ones() -> None:
+    providers = packages_distributions()
+    imported = set()
+    for module in imported_modules() - sys.stdlib_module_names - PACKAGES:
+        imported.update(map(canonicalize_name, providers.get(module, [module])))
+    assert imported == declared().keys()
+
+
+def test_each_library_has_a_lower_and_an_upper_bound() -> None:
+    """scripts/library-versions needs the lower bound. pyproject.toml has the reasons for the exceptions."""
+    for name, requirement in declared().items():
+        expected = {">="} if name in ("cryptography", "libvirt-python") else {">=", "<"}
+        assert {bound.operator for bound in requirement.specifier} == expected, name
 
 
 def test_every_dependency_is_in_the_lock() -> None:
