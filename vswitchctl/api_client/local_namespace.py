@@ -46,8 +46,8 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
 
 def _describe(client: Client, node: dict[str, Any], nodes: list[dict[str, Any]]) -> LocalNamespace:
     topology = node["topology"]
-    interfaces = client.get_json("/interfaces", host=".", topology=topology, node=node["name"])
-    served = [interface for interface in interfaces if interface.get("dns_servers")]
+    interfaces = client.get_json("/interfaces", host=".", topology=topology)
+    served = [one for one in interfaces if one["node"] == node["name"] and one.get("dns_servers")]
     # A resolver believes its first server, which knows the short names of its own network.
     unserved = [other for other in nodes if not served or served[0]["network"] not in other["networks"]]
     hosts = [f"{address} {name}" for name, address in _addresses(unserved, topology).items()]
