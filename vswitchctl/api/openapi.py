@@ -7,9 +7,10 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from vswitchctl.api.dependencies import PREFIX
-from vswitchctl.api.middleware.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH, READ_ONLY_POST_SUFFIXES
+from vswitchctl.api.middleware.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH
 from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.roles import Calls
+from vswitchctl.model.views.api_requests import READ_ONLY_POST_SUFFIXES
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE
 from vswitchctl.model.views.tokens import Role
 

@@ -36,6 +36,10 @@ class ConnectError(ConnectionError):
     """The connection could not be established, so the request was not sent."""
 
 
+class ConnectTimeout(TimeoutError):
+    """The daemon did not accept the connection in time, so the request was not sent."""
+
+
 class UnixConnection(HTTPConnection):
     """An HTTP connection to a Unix socket."""
 
@@ -135,7 +139,7 @@ class Connections:
                 cleanup.callback(connection.close)
                 connection.timeout = timeout
                 if connection.sock is None:
-                    connection.connect()
+                    _connect(connection)
                 connection.sock.settimeout(timeout)
             # Read the reply even if sending fails, because the daemon may have rejected the request early.
             with suppress(ConnectionError), _report_failures_as(ConnectionError):
@@ -172,6 +176,13 @@ class Connections:
             with _report_failures_as(ConnectionError):
                 if self._is_local or not response.peek(1):
                     raise ConnectionError("the headers of the reply are truncated")
+
+
+def _connect(connection: HTTPConnection) -> None:
+    try:
+        connection.connect()
+    except TimeoutError as error:
+        raise ConnectTimeout(str(error)) from error
 
 
 @contextmanager

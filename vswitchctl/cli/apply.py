@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from vswitchctl.api_client.client import lost_progress
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.absence import describe_absence
@@ -28,7 +29,7 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.cli.plan import VerboseOption, show_plan
 from vswitchctl.cli.undone_text import print_undone
-from vswitchctl.errors import RetryableError, UserError
+from vswitchctl.errors import RetryableError, Unreachable, UserError
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 
@@ -215,6 +216,8 @@ def _wait_for_operation(client: Client, operation: OperationView, timeout: float
             f"topology '{operation.topology}'; {remedy}"
         )
         raise typer.Exit(130) from None
+    except Unreachable as error:
+        raise lost_progress(operation, error) from error
     if last.state == "running":
         pending_hosts = ", ".join(
             host_state.host for host_state in last.hosts if host_state.state == "running"

@@ -20,6 +20,7 @@ from starlette.responses import JSONResponse, RedirectResponse, Response, Stream
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.views.api_requests import MAYBE_CHANGED, stores_change
 from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.web_ui.files import Page
 
@@ -99,6 +100,9 @@ class _Relay:
             return _problem_response(503, error.message, error.remedy)
         except httpx.TransportError as error:
             reason = re.sub(r"\[Errno -?\d+\] ", "", str(error))
+            was_sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            if was_sent and stores_change(request.method, request.url.path):
+                reason = f"{reason.rstrip('.')}. {MAYBE_CHANGED}"
             return _problem_response(
                 503, f"the daemon does not reply: {reason}", "start the daemon: sudo vswitchctl up"
             )

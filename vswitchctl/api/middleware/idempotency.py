@@ -27,7 +27,7 @@ from vswitchctl.api.middleware.conditional import Condition
 from vswitchctl.api.problems import URN, http_problem, problem_response
 from vswitchctl.api.write_replies import OPERATION_CALLBACK_KEY, Write
 from vswitchctl.errors import NotFound
-from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
+from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT, READ_ONLY_POST_SUFFIXES
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.operations import OperationView
 
@@ -53,16 +53,6 @@ MAX_CACHED_REPLY_BYTES: Final = 64 * 1024
 """The maximum size in bytes of a cached reply. A typical write reply has a few hundred bytes."""
 
 WRITE_METHODS: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
-
-READ_ONLY_POST_SUFFIXES: Final = (
-    ":plan",
-    ":plan-destroy",
-    ":validate",
-    "/trace",
-    "/trace/switch",
-    "/trace/lookup",
-)
-"""The path suffixes of POST routes that change nothing and therefore need no idempotency key."""
 
 
 class _Key(NamedTuple):

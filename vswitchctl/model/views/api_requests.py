@@ -40,3 +40,25 @@ ABSENT_HOSTS_HEADER: Final = "Absent-Hosts"
 
 The value is a structured list (RFC 9651) of host names. These hosts are not in `Unreachable-Hosts`.
 """
+
+READ_ONLY_POST_SUFFIXES: Final = (
+    ":plan",
+    ":plan-destroy",
+    ":validate",
+    "/trace",
+    "/trace/switch",
+    "/trace/lookup",
+)
+"""The path suffixes of POST routes that change nothing and therefore need no idempotency key."""
+
+MAYBE_CHANGED: Final = "The change may have been stored, so check that before you repeat it"
+"""What a client says if it has sent a write, but has got no complete reply."""
+
+_STORES_NOTHING: Final = re.compile(r"(/api/v1)?/(pings|captures.*)|.*:(plan-delete|read|edit)")
+
+
+def stores_change(method: str, path: str) -> bool:
+    """Return whether a request changes something, unlike a plan, a ping or a capture."""
+    if method == "POST":
+        return not path.endswith(READ_ONLY_POST_SUFFIXES) and not _STORES_NOTHING.fullmatch(path)
+    return method in ("PUT", "PATCH", "DELETE")

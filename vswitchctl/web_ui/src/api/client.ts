@@ -47,15 +47,26 @@ export function logOut(): void {
   location.reload();
 }
 
+/** The paths to which the web UI posts requests that change nothing. */
+const STORES_NOTHING = /:(plan[\w-]*|validate|read|edit)$|^\/api\/v1\/(trace|pings|captures)/;
+
+function storesChange({ method, url }: Request): boolean {
+  return method === "POST" ? !STORES_NOTHING.test(new URL(url).pathname) : method !== "GET";
+}
+
 async function send(request: Request): Promise<Response> {
   const secret = token.peek();
   if (!secret) throw new ApiError(401, "you are not logged in");
   request.headers.set("Authorization", `Bearer ${secret}`);
   const response = await fetch(request).catch((error) => {
     if (request.signal.aborted) throw error;
+    // A browser does not say whether a failed request was sent.
+    const doubt = storesChange(request)
+      ? ". The change may have been stored, so check that before you repeat it"
+      : "";
     throw new ApiError(
       0,
-      "cannot connect to the daemon",
+      `cannot connect to the daemon${doubt}`,
       "check that the daemon and 'vswitchctl ui' are still running",
     );
   });
