@@ -35,6 +35,7 @@ from vswitchctl.intent.topologies.tables import (
     UNSCOPED_TABLES,
     Table,
 )
+from vswitchctl.model.state.intent import ROLLBACK_TIMER
 
 Condition = list[Any]
 """A list of OVSDB clauses (RFC 7047 section 5.1). A row is replicated if it matches any clause."""
@@ -88,7 +89,7 @@ def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, C
     return {
         TOPOLOGY.name: [["on", "includes", host], ["on", "==", ["set", []]]],
         CLUSTER_RECORD: [
-            *(["kind", "==", kind] for kind in ("cluster", MAINTENANCE, ACCEPTED_WARNING)),
+            *(["kind", "==", kind] for kind in ("cluster", MAINTENANCE, ACCEPTED_WARNING, ROLLBACK_TIMER)),
             ["name", "==", host],
         ],
         APPLIED: own_reports,

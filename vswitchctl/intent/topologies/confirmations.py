@@ -1,13 +1,15 @@
 """Track the topology changes that are rolled back unless the user confirms them in time.
 
 Each pending change has a row in the table Confirmation. The transactions that apply, confirm or roll back the
-change also insert or delete that row.
+change also insert or delete that row, and the change's timer in the table Cluster_Record.
 """
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, TypeVar
 
@@ -16,9 +18,10 @@ from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.topologies.concurrent_writes import refuse_outdated
 from vswitchctl.intent.topologies.history import MAX_GENERATIONS
 from vswitchctl.intent.topologies.row_diff import Operation
-from vswitchctl.intent.topologies.tables import CONFIRMATION
+from vswitchctl.intent.topologies.tables import CLUSTER_RECORD, CONFIRMATION
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
-from vswitchctl.model.state.intent import Unconfirmed
+from vswitchctl.model.state.intent import ROLLBACK_TIMER, RollbackTimer, Unconfirmed
+from vswitchctl.runtime.boot_clock import boot_id, since_boot
 
 T = TypeVar("T")
 
@@ -48,7 +51,20 @@ def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:
     """Yield every unconfirmed topology change. The caller must hold the database replica's lock."""
     for row in tables[CONFIRMATION].rows.values():
         until = datetime.fromtimestamp(row.until / 1000, UTC)
-        yield Unconfirmed(row.topology, row.generation, row.back, until, row.host)
+        yield Unconfirmed(row.topology, row.generation, row.back, until, row.host, _find_timer(tables, row))
+
+
+def _find_timer(tables: Any, confirmation: Any) -> RollbackTimer | None:
+    """Return the timer of a confirmation. The deadline must match, because a restore leaves timers behind."""
+    for row in tables[CLUSTER_RECORD].rows.values():
+        if row.kind == ROLLBACK_TIMER and row.name == confirmation.topology:
+            with suppress(
+                ValueError, TypeError, KeyError
+            ):  # Without its timer, a change expires by the date.
+                record = json.loads(row.record)
+                if record["until"] == confirmation.until:
+                    return RollbackTimer(int(record["seconds"]), str(record["boot"]), float(record["due"]))
+    return None
 
 
 def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed | None:
@@ -114,13 +130,18 @@ def start_confirmation_operations(
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:
         refuse_unconfirmed(waiting)  # The history is too short to roll back one more change.
+    until = int((time.time() + seconds) * 1000)
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
-        "until": int((time.time() + seconds) * 1000),
+        "until": until,
     }  # fmt: skip
+    timer = RollbackTimer(seconds, boot_id(), since_boot() + seconds)
+    record = json.dumps({"until": until, **timer._asdict()})
+    timer_row = {"kind": ROLLBACK_TIMER, "name": fresh.topology, "record": record}
     return [
         *end_confirmation_operations(waiting, fresh.topology),
         {"op": "insert", "table": CONFIRMATION, "row": row},
+        {"op": "insert", "table": CLUSTER_RECORD, "row": timer_row},
     ]
 
 
@@ -130,7 +151,14 @@ def end_confirmation_operations(waiting: Unconfirmed | None, topology: str) -> l
     The operations fail if another client has modified the record in the meantime.
     """
     where = [["topology", "==", topology]]
-    operations: list[Operation] = [{"op": "delete", "table": CONFIRMATION, "where": where}]
+    operations: list[Operation] = [
+        {"op": "delete", "table": CONFIRMATION, "where": where},
+        {
+            "op": "delete",
+            "table": CLUSTER_RECORD,
+            "where": [["kind", "==", ROLLBACK_TIMER], ["name", "==", topology]],
+        },
+    ]
     if waiting is None:
         return operations
     row = {"generation": waiting.generation}

@@ -1,0 +1,63 @@
+"""Measure the time until an automatic rollback, whatever happens to the clocks of the hosts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from vswitchctl.drivers.saved_model import SavedModel
+from vswitchctl.model.state.intent import Unconfirmed
+from vswitchctl.runtime.boot_clock import boot_id, since_boot
+
+DEADLINES_FILE: Final = "rollback-deadlines.json"
+
+
+class _Deadline(NamedTuple):
+    """The reading of the boot clock at which the change with this `topology` and `until` expires."""
+
+    boot: str
+    topology: str
+    until: float
+    due: float
+
+
+class RollbackDeadlines:
+    """Gives each unconfirmed change a deadline on the boot clock, and keeps it for the next daemon."""
+
+    def __init__(self, host: str, run_dir: Path) -> None:
+        self._host = host
+        self._boot = boot_id()
+        self._file = SavedModel(
+            run_dir / DEADLINES_FILE, list[_Deadline], "a restart may postpone an automatic rollback"
+        )
+        self._deadlines = [saved for saved in self._file.read() or () if saved.boot == self._boot]
+
+    def follow(self, waiting: Collection[Unconfirmed]) -> dict[Unconfirmed, float]:
+        """Return the deadline of each change on the boot clock, and forget all other changes."""
+        known = {(deadline.topology, deadline.until): deadline.due for deadline in self._deadlines}
+        due_times = {}
+        self._deadlines = []
+        for change in sorted(waiting):
+            until = change.until.timestamp()
+            due = known.get((change.topology, until))
+            if due is None:
+                due = self._choose_deadline(change)
+            due_times[change] = due
+            self._deadlines.append(_Deadline(self._boot, change.topology, until, due))
+        self._file.save(self._deadlines)
+        return due_times
+
+    def _choose_deadline(self, change: Unconfirmed) -> float:
+        timer = change.timer
+        seconds_by_date = change.until.timestamp() - time.time()
+        if timer is None:
+            return since_boot() + seconds_by_date
+        if change.host != self._host:
+            # The other host's date may differ from ours, so the time begins when this host sees the change.
+            return since_boot() + timer.seconds
+        if timer.boot == self._boot:
+            return timer.due
+        # Only the date can tell how long this host was off.
+        return since_boot() + min(seconds_by_date, timer.seconds)
