@@ -34,7 +34,7 @@ def similar_noun(word: str) -> str | None:
 
 def unknown_noun(word: str, name: str | None) -> UserError:
     """Return the error for an unknown object type."""
-    if name in NOUNS:
+    if name is not None and name in NOUNS:
         remedy = f"give the kind of object first: {shell_command('vswitchctl show', name, word)}"
     else:
         similar = similar_noun(word)
