@@ -1,19 +1,24 @@
-"""The daemon says that its disk is full, and recovers by itself once the disk has room again."""
+"""The daemon says what is wrong with its disk, and recovers by itself once a full disk has room again."""
 
 import json
+import os
+import re
 from functools import partial
+from unittest import mock
 
 import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack, as_before, destroy_all
-from tests.support.full_disk import full, leave_room, small_disk
+from tests.support.full_disk import breakable_disk, full, leave_room, make_failing, make_read_only, small_disk
 from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
+from vswitchctl.diagnostics.health.state_disk import find_disk_faults
 from vswitchctl.drivers.boot_records import NicRecords
 from vswitchctl.model.document.placement import RemoteSwitch
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.remote.switch_list_file import KnownSwitches
+from vswitchctl.settings import Settings
 
 TOPOLOGY = """
 name: disk
@@ -110,3 +115,62 @@ def test_files_get_their_latest_content_once_the_disk_has_room(tmp_path, caplog)
         until(lambda: nics.read() and known.read(), "both files are written")
         assert (nics.read(), known.read()) == ({"eth1": "second"}, switches)
     assert sum("No space left" in message for message in caplog.messages) == 2
+
+
+def refusal(host, *arguments):
+    result = host.call(*arguments)
+    assert result.returncode == 1, result.stdout + result.stderr
+    return " ".join((result.stdout + result.stderr).split())
+
+
+def test_commands_name_the_disk_that_lacks_space_or_inodes(host, tmp_path):
+    backup = str(tmp_path / "backup.db")
+    host.cli("db", "backup", backup)
+    host.cli("pki", "init")
+    host.cli("pki", "issue", "--here")
+
+    def check(problem):
+        for command in (("db", "restore", backup, "--yes"), ("pki", "rotate"), ("doctor",), ("status",)):
+            said = refusal(host, *command)
+            assert re.search(rf"the disk that holds {host.state_dir}\S* {problem}", said), said
+            assert backup not in said and "as root" not in said
+
+    with full(host.state_dir):
+        check("is full")
+        host.cli("restart")
+    status = os.statvfs(host.state_dir)
+    run("mount", "-o", f"remount,nr_inodes={status.f_files - status.f_ffree}", str(host.state_dir))
+    check("has no free inodes")
+    run("mount", "-o", "remount,nr_inodes=10000", str(host.state_dir))
+    until(lambda: host.call("status").returncode == 0, "all is well")
+
+
+@pytest.mark.parametrize(
+    ("damage", "problem"), [(make_read_only, "is read-only"), (make_failing, "has I/O errors")]
+)
+def test_a_broken_disk_is_named_and_costs_no_daemon(short_tmp, damage, problem):
+    host = Stack(short_tmp)
+    with as_before(), breakable_disk(host.state_dir):
+        try:
+            host.cli("up")
+            daemon = host.daemon_pid()
+            file = short_tmp / "disk.yaml"
+            file.write_text(TOPOLOGY)
+            damage(host.state_dir)
+            for command in (("status",), ("doctor",), ("restart",), ("apply", str(file), "--yes")):
+                said = refusal(host, *command)
+                assert re.search(rf"the disk that holds {host.state_dir}\S* {problem}", said), said
+                assert "space" not in said.replace("namespace", "")
+            assert host.daemon_pid() == daemon and host.get("/topologies") == []
+        finally:
+            host.call("down")
+
+
+def test_the_check_of_a_sound_disk_writes_nothing(tmp_path):
+    with small_disk(tmp_path / "disk", "8m") as disk:
+        (disk / "events").touch()
+        with mock.patch("os.fsync", side_effect=AssertionError):
+            assert not list(find_disk_faults(Settings(state_dir=disk)))
+        run("mount", "-o", "remount,ro", str(disk))
+        (fault,) = find_disk_faults(Settings(state_dir=disk))
+        assert "is read-only" in fault.reason

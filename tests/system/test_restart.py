@@ -6,12 +6,14 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -152,3 +154,34 @@ def test_followers_go_on_after_a_restart(applied: Stack) -> None:
         for _ in range(20):
             assert json.loads(top.next(bool, "the busiest after it"))
         assert [one.poll() for one in (following_events, following_log, following_top)] == [None] * 3
+
+
+def test_restart_keeps_a_daemon_that_could_not_start_again(stack: Stack) -> None:
+    def restart_with(**settings: str) -> str:
+        changed = {f"VSWITCHCTL_{name.upper()}": value for name, value in settings.items()}
+        with mock.patch.dict(stack.env, changed):
+            result = stack.call("restart")
+        assert result.returncode == 1 and stack.get("/topologies") == []
+        return " ".join(result.stderr.split())
+
+    daemon = stack.daemon_pid()
+    assert "needs a certificate" in restart_with(api_listen="127.0.0.1:8443")
+    stack.cli("pki", "init")
+    stack.cli("pki", "issue", "--here")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        assert "Address already in use" in restart_with(api_listen=address)
+    log = stack.state_dir / "daemon.log"
+    run("mount", "--bind", "-o", "ro", str(log), str(log))
+    try:
+        assert f"cannot write the log {log}" in restart_with()
+    finally:
+        run("umount", str(log))
+    assert stack.daemon_pid() == daemon
+
+    with mock.patch.dict(stack.env, VSWITCHCTL_API_LISTEN=address):
+        stack.cli("restart")
+    # Only the new daemon notices that this path is no socket.
+    assert "runs with its former settings again" in restart_with(api_socket=str(log))
+    assert variables(stack)["VSWITCHCTL_API_LISTEN"] == address
+    stack.cli("restart")  # The daemon's own port is no obstacle.

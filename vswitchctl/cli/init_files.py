@@ -7,6 +7,7 @@ from pathlib import Path
 from vswitchctl import durable
 from vswitchctl.cli.common.output_file import replace_file
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.shell_words import shell_word
 from vswitchctl.starter.request import Template
 
@@ -57,8 +58,10 @@ def write_file(file: Path, text: str, *, force: bool) -> None:
         if file.is_file():
             durable.sync(file)
     except OSError as error:
-        raise UserError(
-            f"cannot write {file}: {error.strerror}",
+        raise write_error(
+            f"cannot write {file}",
+            file,
+            error,
             (
                 "specify an output file in another directory. To print the topology on standard output, "
                 "use '-' as the file name"

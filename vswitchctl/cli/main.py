@@ -154,7 +154,7 @@ def run(arguments: list[str]) -> int:
     except BrokenPipeError:
         return _handle_broken_pipe()
     except OSError as error:
-        return _handle_error(UserError(_format_os_error(error)), state)
+        return _handle_error(_explain_os_error(error), state)
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED
     warn_of_missing_hosts(state.missing)
@@ -212,9 +212,14 @@ def _help_hint(error: Any, arguments: list[str]) -> str:
     return f"{hint}. For example, use {quoted}" if closest else hint
 
 
-def _format_os_error(error: OSError) -> str:
+def _explain_os_error(error: OSError) -> UserError:
+    from vswitchctl.runtime.disk_faults import blame_disk
+
+    fault = blame_disk(error)
+    if fault is not None:
+        return UserError(fault.reason, fault.remedy)
     prefix = f"{error.filename}: " if error.filename else ""
-    return f"{prefix}{error.strerror or error}"
+    return UserError(f"{prefix}{error.strerror or error}")
 
 
 if __name__ == "__main__":

@@ -22,6 +22,7 @@ from vswitchctl.cli.common.output import (
 )
 from vswitchctl.errors import Unreachable, UserError, VswitchctlError
 from vswitchctl.model.identifiers import split_socket_address
+from vswitchctl.runtime.disk_faults import write_error
 
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
@@ -265,10 +266,8 @@ def _save_token(client: Client, token: CreatedToken, output: Path) -> None:
         write_private(output, f"{token.secret}\n".encode())
     except OSError as error:
         client.send("DELETE", f"/tokens/{quote_name(token.id)}")
-        raise UserError(
-            f"cannot write the token to the file {output} ({error.strerror}), so the new token was revoked",
-            "name another file",
-        ) from error
+        failure = f"cannot write the token to the file {output}, so the new token was revoked"
+        raise write_error(failure, output, error, "name another file") from error
 
 
 def _token_row(token: TokenView) -> tuple[str, ...]:

@@ -18,6 +18,7 @@ from pathlib import Path
 from vswitchctl import config_file
 from vswitchctl.daemon.readiness import READY_FD
 from vswitchctl.daemon.service import Service
+from vswitchctl.daemon.start_checks import check_can_replace
 from vswitchctl.drivers.capabilities import require_network_capabilities
 from vswitchctl.drivers.dnsmasq.instance import stop_services
 from vswitchctl.drivers.host_ports import moved_devices
@@ -110,15 +111,18 @@ def _start_sentence(subject: str, *, was_running: bool) -> str:
     return f"{subject[0].upper()}{subject[1:]} was already running." if was_running else f"Started {subject}."
 
 
-def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
+def restart(settings: Settings, report: Report, tell: Report = _ignore, *, may_go_back: bool = False) -> None:
     """Restart or start the daemon, without stopping the databases or Open vSwitch.
 
     The daemon keeps its settings unless the user overrides them. Raise UserError if the daemon was started
-    manually.
+    manually, or could not start again. If it fails to start with new settings nevertheless, `may_go_back`
+    starts it with the former ones. Only a daemon that `up` has started still knows those.
     """
     service = _find_service(settings)
     if service is not None:
         was_running = service.running
+        if service.pid:
+            check_can_replace(service.pid, settings)
         report("service")
         service.restart()
         tell(f"{'Restarted' if was_running else 'Started'} the vswitchctl service.")
@@ -139,10 +143,20 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
         up(settings, report, tell)
         return
     require_network_capabilities("restart the daemon")
-    settings = settings.completed(_read_environment(pid))
+    environment = _read_environment(pid)
+    settings = settings.completed(environment)
+    check_can_replace(pid, settings, _log_file(settings))
+    former = Settings().completed(environment)
     report("daemon")
     end_process(pid)
-    _start_daemon(settings)
+    try:
+        _start_daemon(settings)
+    except UserError as error:
+        if not may_go_back or former.environment() == settings.environment():
+            raise
+        os.environ.pop(f"{PREFIX}HOST", None)  # The former settings may have left the name open.
+        _start_daemon(former)
+        raise UserError(f"{error.message}. It runs with its former settings again", error.remedy) from error
     tell("Restarted the daemon.")
 
 
@@ -243,7 +257,7 @@ def _is_daemon_running(settings: Settings) -> bool:
 
 def _spawn(settings: Settings) -> None:
     """Start the daemon in a new session with its output in `daemon.log`, and wait until it is ready."""
-    log = settings.state_dir / "daemon.log"
+    log = _log_file(settings)
     pidfile = _pidfile(settings)
     read_fd, write_fd = os.pipe()
     with log.open("ab") as output, os.fdopen(read_fd, "rb") as ready_pipe:
@@ -402,6 +416,10 @@ def _check_host_stays_connected() -> None:
                 "topologies, run: vswitchctl down --purge"
             ),
         )
+
+
+def _log_file(settings: Settings) -> Path:
+    return settings.state_dir / "daemon.log"
 
 
 def _pidfile(settings: Settings) -> Path:

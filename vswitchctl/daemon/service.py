@@ -36,6 +36,11 @@ class Service:
         """Return whether the service has a running process or is about to be restarted."""
         return self._state.get("ActiveState", "inactive") not in ("inactive", "failed")
 
+    @property
+    def pid(self) -> int:
+        """Return the process ID of the daemon, or 0 if it does not run."""
+        return int(self._state.get("MainPID", 0))
+
     def start(self) -> None:
         """Start the service, and wait until the daemon is ready. Raise UserError on failure."""
         self._call("start")
@@ -74,7 +79,7 @@ def _problem(result: subprocess.CompletedProcess[str]) -> str:
 def _state() -> Mapping[str, str]:
     if not is_managed_by_systemd():
         return {}
-    text = _systemctl("show", UNIT, "--property=LoadState,ActiveState").stdout
+    text = _systemctl("show", UNIT, "--property=LoadState,ActiveState,MainPID").stdout
     return dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
 
 

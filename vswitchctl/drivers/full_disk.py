@@ -1,31 +1,26 @@
-"""Repeat a write that failed on a full disk, and explain such a failure of a database server."""
+"""Repeat a write that failed because of its disk, and explain such a failure of a database server."""
 
 from __future__ import annotations
 
 import errno
 import logging
-import shutil
+import os
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from vswitchctl.runtime.disk_faults import DiskFault, is_disk_fault, name_fault
 from vswitchctl.runtime.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
 RETRY_INTERVAL: Final = scaled(5.0)
-"""A write is repeated at this interval, in seconds, while the disk is full."""
-
-FULL_DISK_BYTES: Final = 2**20
-"""A failed write is blamed on the disk if fewer bytes than this are free."""
-
-_WRITE_FAILED: Final = ": write failed"
+"""A write is repeated at this interval, in seconds, while the disk takes no writes."""
 
 
 class RetriedWrite:
-    """Writes a file on which no operation depends, and catches up once a full disk has room again.
+    """Writes a file on which no operation depends, and catches up once its disk takes writes again.
 
     The class is thread-safe. `consequence` says what is lost as long as the file at `path` is out of date.
     """
@@ -49,19 +44,19 @@ class RetriedWrite:
                 self._attempt(self._pending)
 
     def _attempt(self, write: Callable[[], object]) -> None:
-        was_full = self._pending is not None
+        was_faulty = self._pending is not None
         self._pending = None
         try:
             write()
         except OSError as error:
-            is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
-            if not (is_full and was_full):
+            is_faulty = is_disk_fault(error)
+            if not (is_faulty and was_faulty):
                 LOG.warning("cannot write %s, so %s: %s", self._path, self._consequence, error)
-            if is_full:
+            if is_faulty:
                 self._retry_later(write)
         else:
-            if was_full:
-                LOG.info("the disk has room again, and %s is up to date", self._path)
+            if was_faulty:
+                LOG.info("the disk takes writes again, and %s is up to date", self._path)
 
     def _retry_later(self, write: Callable[[], object]) -> None:
         self._pending = write
@@ -72,16 +67,17 @@ class RetriedWrite:
             timer.start()
 
 
-def explain_failed_write(details: str, *, is_local: bool) -> str:
-    """Return the cause if the details of an OVSDB error are about a failed write, and otherwise ''.
+def explain_failed_write(error: Mapping[str, Any], *, is_local: bool) -> DiskFault | None:
+    """Return the cause if an OVSDB error is about a failed write, and otherwise None.
 
-    The details have the form 'FILE: write failed', without the errno (ovsdb_log_write in ovsdb/log.c).
-    `is_local` says that the server runs on this host.
+    The details name the file (ovsdb_log_write and ovsdb_log_commit_block in ovsdb/log.c), and `io-error` has
+    the text of the errno (ovsdb_error_to_json in lib/ovsdb-error.c). `is_local` says that the server runs on
+    this host.
     """
-    if not details.endswith(_WRITE_FAILED):
-        return ""
-    file = Path(details.removesuffix(_WRITE_FAILED))
-    with suppress(OSError):
-        if is_local and shutil.disk_usage(file.parent).free < FULL_DISK_BYTES:
-            return f"the disk that holds {file} is full"
-    return f"its server cannot write to {file}, probably because the disk is full"
+    file, _, failure = str(error.get("details")).rpartition(": ")
+    if failure not in ("write failed", "fsync failed"):
+        return None
+    text = error.get("io-error", "unknown error")
+    number = next((number for number in errno.errorcode if os.strerror(number) == text), None)
+    fault = name_fault(Path(file), number, is_local=is_local)
+    return fault or DiskFault(f"its server cannot write to {file} ({text})", "read the log of that server")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import os
 import socket
 import ssl
 from dataclasses import dataclass
@@ -154,11 +155,16 @@ def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
         listener.setblocking(False)
     except OSError as error:
         listener.close()
-        error_class = Conflict if error.errno == errno.EADDRINUSE else UserError
-        raise error_class(
-            f"cannot listen on address {text} (setting {setting}): {error.strerror}", "choose another address"
-        ) from error
+        raise listen_error(text, setting, error) from error
     return listener
+
+
+def listen_error(text: str, setting: str, error: OSError) -> UserError:
+    error_class = Conflict if error.errno == errno.EADDRINUSE else UserError
+    reason = os.strerror(error.errno) if error.errno else error
+    return error_class(
+        f"cannot listen on address {text} (setting {setting}): {reason}", "choose another address"
+    )
 
 
 def _bind(listener: socket.socket, address: str, port: int, setting: str) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.http_server.peer import Peer
+from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.settings import SOCKET_PATH_MAX, answers
 
@@ -35,8 +36,8 @@ def bind_socket(path: Path) -> socket.socket:
             _remove_stale(path)
             return _listen(path)
     except OSError as error:
-        raise UserError(
-            f"cannot create the API socket {path}: {error.strerror}", "run the command as root"
+        raise write_error(
+            f"cannot create the API socket {path}", path, error, "run the command as root"
         ) from error
 
 

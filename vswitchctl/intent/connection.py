@@ -430,12 +430,9 @@ class IntentConnection(Client):
                     f"{', '.join(hosts_of(self.remote))}"
                 ),
             )
-        cause = explain_failed_write(error.get("details", ""), is_local=self.remote.startswith(UNIX))
-        if cause:
-            raise ApplyError(
-                f"the intent database cannot store the change: {cause}",
-                "free some space on that disk, and try again",
-            )
+        fault = explain_failed_write(error, is_local=self.remote.startswith(UNIX))
+        if fault is not None:
+            raise ApplyError(f"the intent database cannot store the change: {fault.reason}", fault.remedy)
         if error.get("error") != "constraint violation":
             raise ApplyError(
                 f"the intent database refused the change: {reason}",

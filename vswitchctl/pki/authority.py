@@ -32,6 +32,7 @@ from vswitchctl.errors import Conflict, UserError
 from vswitchctl.model.state.host_facts import CertificateFact
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private, write_private
+from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.settings import Settings
 from vswitchctl.shell_words import shell_word
@@ -402,10 +403,9 @@ def serialize_key(key: Key) -> bytes:
 
 def _write_files(files: dict[Path, bytes]) -> None:
     """Write each file atomically with mode 0600. Raises UserError if a write fails."""
-    try:
-        for path, content in files.items():
+    for path, content in files.items():
+        try:
             write_private(path, content)
-    except OSError as error:
-        raise UserError(
-            f"{error.filename}: {error.strerror}", "run the command as root, or choose another directory"
-        ) from error
+        except OSError as error:
+            remedy = "run the command as root, or choose another directory"
+            raise write_error(f"cannot write {path}", path, error, remedy) from error

@@ -24,6 +24,7 @@ from vswitchctl.daemon.launch import running_settings
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.views.common import View
 from vswitchctl.pki.private_file import write_private
+from vswitchctl.runtime.disk_faults import write_error
 
 TOP_FOLDER: Final = "vswitchctl-bundle"
 
@@ -53,7 +54,7 @@ def write_bundle(ctx: typer.Context, path: Path) -> Contents:
     try:
         write_private(path, _pack(folders, contents))
     except OSError as error:
-        raise UserError(f"cannot write {path}: {error.strerror}", "choose another path") from error
+        raise write_error(f"cannot write {path}", path, error, "choose another path") from error
     return contents
 
 

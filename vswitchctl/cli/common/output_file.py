@@ -13,7 +13,7 @@ from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 
 from vswitchctl import durable
-from vswitchctl.errors import UserError
+from vswitchctl.runtime.disk_faults import write_error
 
 CANNOT_REPLACE = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY})
 """The errors after which a file is written in place instead of being replaced.
@@ -44,8 +44,8 @@ def replace_file(path: Path, data: bytes) -> None:
     try:
         _write(path, data)
     except OSError as error:
-        raise UserError(
-            f"cannot write {path}: {error.strerror}", "check the path, its permissions and the free space"
+        raise write_error(
+            f"cannot write {path}", path, error, "check the path and its permissions"
         ) from error
 
 

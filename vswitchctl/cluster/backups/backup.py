@@ -29,6 +29,7 @@ from vswitchctl.drivers.processes.database_file import is_clustered, run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.releases import parse_version
+from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.settings import Settings
 
 
@@ -66,8 +67,8 @@ class DatabaseMaintenance:
         try:
             write_file(path, schema, read_rows(self.remote, schema), "vswitchctl db backup")
         except OSError as error:
-            raise UserError(
-                f"cannot write the backup file {path}: {error.strerror}", "choose another path for the backup"
+            raise write_error(
+                f"cannot write the backup file {path}", path, error, "choose another path for the backup"
             ) from error
 
     def save_before_restore(self) -> Path:
@@ -127,11 +128,23 @@ class DatabaseMaintenance:
                 ),
                 "upgrade the database first: vswitchctl db upgrade",
             )
+        try:
+            return self._convert_backup(path, schema)
+        except OSError as error:
+            failure = "cannot make a working copy of the backup"
+            raise write_error(
+                failure, self._state, error, f"check the permissions of {self._state}"
+            ) from error
+
+    def _convert_backup(self, path: Path, schema: Schema) -> Rows:
         with tempfile.TemporaryDirectory(dir=self._state) as directory:
             copy = Path(directory) / "copy.db"
             schema_path = Path(directory) / "served.ovsschema"
             shutil.copyfile(path, copy)
             schema_path.write_text(json.dumps(schema), encoding="utf-8")
+            # ovsdb-tool writes a second copy, and could only blame the backup if that does not fit.
+            shutil.copyfile(copy, copy.with_name("room"))
+            copy.with_name("room").unlink()
             with _reading_backup(path):
                 run_tool("convert", str(copy), str(schema_path))
             return read_file(copy, schema)
@@ -145,5 +158,5 @@ def _reading_backup(path: Path) -> Iterator[None]:
     except UserError as error:
         raise UserError(
             f"cannot read the backup {path}: {error.message}",
-            "check that the file is an intact copy of a backup, and that the disk is not full",
+            "check that the file is an intact copy of a backup",
         ) from error

@@ -54,19 +54,19 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
                 f"database member {_local_address(cluster)} has failed: its server could not write to the "
                 "database log and no longer stores changes"
             ),
-            "free some disk space on the member's host, so that its daemon can restart the server"
-            + (f". If it stays failed, run: {rejoin_command}" if others else ""),
+            "mend the disk as 'vswitchctl doctor' advises on the member's host, so that its daemon can "
+            "restart the server" + (f". If it stays failed, run: {rejoin_command}" if others else ""),
         )
     elif cluster.writable and cluster.damage:
         yield Fault(
             Health.DOWN,
             (
                 f"the database server of member {_local_address(cluster)} "
-                "did not write all changes to its log, "
-                "possibly because the disk is full. If you stopped this server now, it would fail at "
+                "did not write all changes to its log. If you stopped this server now, it would fail at "
                 f"its next start ({cluster.damage})"
             ),
-            "free some disk space on the member's host, then rewrite the database log: vswitchctl db compact",
+            "mend the disk as 'vswitchctl doctor' advises on the member's host, then rewrite the database "
+            "log: vswitchctl db compact",
         )
 
 

@@ -13,6 +13,7 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.member_file import find_log_fault
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.database import FAILED
+from vswitchctl.runtime.disk_faults import find_fault
 from vswitchctl.settings import Settings
 
 LOG = logging.getLogger(__name__)
@@ -36,6 +37,9 @@ def repair_member(settings: Settings) -> None:
                 f"this host's database member has failed, because the disk of {server.file} is full",
                 "free some space on that disk",
             )
+        fault = find_fault(server.file.parent, server.file)
+        if fault is not None:
+            raise UserError(f"this host's database member has failed, because {fault.reason}", fault.remedy)
         server.check_log()  # A failed server writes no snapshot, and would not start with a damaged log.
         with lock_directory(settings.run_dir):
             if _has_failed(settings):  # A command may have replaced the member in the meantime.

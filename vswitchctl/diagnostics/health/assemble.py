@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.health.feature_hooks import HealthHooks, HealthSourc
 from vswitchctl.diagnostics.health.foreign_flows import observe_foreign_flows
 from vswitchctl.diagnostics.health.libvirt import observe_libvirt
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
+from vswitchctl.diagnostics.health.state_disk import find_disk_faults
 from vswitchctl.diagnostics.health.vm_interfaces import InterfaceObserver
 from vswitchctl.errors import Unreachable
 from vswitchctl.feature import load_hooks
@@ -43,6 +44,7 @@ def create_health_checks(
     features = [hooks.create(sources) for hooks in load_hooks(HealthHooks).values()]
     checks = [
         *processes.list_checks(sources, process_problems),
+        Check(lambda _: find_disk_faults(sources.settings()), needs=Needs.HOST, order=25),
         Check(partial(observe_libvirt, loop), ("libvirt",), order=90),
         Check(InterfaceObserver(loop).observe, ("vm-interface",), order=120),
         Check(observe_external_bridges, ("switch",)),

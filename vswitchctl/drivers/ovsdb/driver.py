@@ -400,5 +400,5 @@ def _sort_changes(changes: Sequence[Change]) -> list[Change]:
 def _describe_refusal(refusal: TransactionRefused, remote: str) -> str:
     """Describe the database's error in one line."""
     reason = f"{refusal.error}: {refusal.details}" if refusal.details else refusal.error
-    reason = explain_failed_write(refusal.details or "", is_local=remote.startswith(UNIX)) or reason
-    return f"Open vSwitch's database refused the change: {reason}"
+    fault = explain_failed_write(refusal.fields, is_local=remote.startswith(UNIX))
+    return f"Open vSwitch's database refused the change: {fault.reason if fault else reason}"

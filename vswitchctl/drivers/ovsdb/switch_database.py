@@ -87,9 +87,9 @@ class TransactionRefused(Exception):
 
     def __init__(self, reply: str) -> None:
         super().__init__(reply)
-        fields = json.loads(reply)
-        self.error = fields.get("error")
-        self.details = fields.get("details")
+        self.fields = json.loads(reply)
+        self.error = self.fields.get("error")
+        self.details = self.fields.get("details")
 
 
 class SwitchDatabase(Client):

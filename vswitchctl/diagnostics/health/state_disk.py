@@ -1,0 +1,24 @@
+"""Check that this host can write to its state directory."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.views.health import Health
+from vswitchctl.runtime.disk_faults import find_fault
+from vswitchctl.settings import EVENT_FILES, Settings
+
+
+def find_disk_faults(settings: Settings) -> Iterator[Fault]:
+    files = [settings.state_dir / name for name in (*EVENT_FILES, "intent.db")]
+    fault = find_fault(settings.state_dir, next(filter(os.path.isfile, files), None))
+    if fault is not None:
+        yield Fault(
+            area="files",
+            check="disk",
+            severity=Health.DOWN,
+            reason=f"this host can store nothing, because {fault.reason}",
+            remedy=fault.remedy,
+        )
