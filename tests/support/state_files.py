@@ -8,12 +8,14 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from ipaddress import ip_address
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest.mock import Mock, patch
 
+from vswitchctl.changes.rollback_deadlines import RollbackDeadlines
 from vswitchctl.cluster.backups import record as backups
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.daemon.host_name import NameKeeper
@@ -30,6 +32,7 @@ from vswitchctl.features.routing.saved_holders import SavedHolders
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
 from vswitchctl.model.document.placement import RemoteSwitch
 from vswitchctl.model.state.holders import Holder
+from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.state.target_probes import ProbeKey
 from vswitchctl.model.state.uplink_findings import MissedUplink, UplinkFinding
@@ -73,6 +76,13 @@ SAMPLES = {
         lambda path: backups.record_failure(settings_for(path), "the disk is full"),
         lambda path: getattr(backups.backup_fact(settings_for(path)), "error", ""),
         "the disk is full",
+    ),
+    "deadlines": Sample(
+        lambda path: RollbackDeadlines("hv1", path).follow(
+            [Unconfirmed("shop", 2, 1, datetime.now(UTC), "hv1")]
+        ),
+        lambda path: [deadline.topology for deadline in RollbackDeadlines("hv1", path)._deadlines],
+        ["shop"],
     ),
     "members": Sample(
         lambda path: KnownMembers(path).save_hints(HINTS), lambda path: KnownMembers(path).hints(), HINTS

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import time
 from pathlib import Path
+from typing import Any
 
+import pytest
 import yaml
 
+from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
+from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.settings import Settings
 
 stack = fresh_stack
 
@@ -70,3 +76,33 @@ def test_an_unconfirmed_first_apply_is_destroyed(stack: Stack, tmp_path: Path) -
     assert stack.vsctl("list-br").split() == ["br-a"]
     until(lambda: not stack.vsctl("list-br"), "the topology is removed")
     assert kinds(stack)[-1] == ("destroy", "not confirmed in time: 0 networks, 1 node, 0 links")
+
+
+@pytest.mark.parametrize("hours", [1, -1])
+@pytest.mark.parametrize("is_own", [True, False])
+def test_a_wrong_date_does_not_move_the_rollback(
+    stack: Stack, tmp_path: Path, hours: int, is_own: bool
+) -> None:
+    """Moving the stored deadline while no daemon runs has the effect of stepping the clock the other way."""
+
+    def transact(*operations: dict[str, Any]) -> Any:
+        request = json.dumps(["vswitchctl", *operations])
+        return json.loads(run("ovsdb-client", "transact", f"unix:{stack.run_dir}/intent.sock", request))
+
+    begun = time.monotonic()
+    stack.cli("apply", write(tmp_path, "br-a"), "--yes", "--confirm", SOON)
+    stack.cli("down")
+    Embedded(Settings(run_dir=stack.run_dir, state_dir=stack.state_dir)).up_intent()
+    timers = {"table": "Cluster_Record", "where": [["kind", "==", "rollback-timer"]]}
+    (timer,) = transact({"op": "select", **timers})[0]["rows"]
+    record = json.loads(timer["record"])
+    record["until"] += hours * 3600_000
+    row = {"until": record["until"]} if is_own else {"until": record["until"], "host": "dead"}
+    transact(
+        {"op": "update", **timers, "row": {"record": json.dumps(record)}},
+        {"op": "update", "table": "Confirmation", "where": [], "row": row},
+    )
+    stack.cli("up")
+    until(lambda: not stack.get("/topologies"), "the change is rolled back")
+    assert time.monotonic() - begun >= int(SOON)
+    assert not transact({"op": "select", **timers})[0]["rows"]

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Sequence
-from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Protocol
 
+from vswitchctl.changes.rollback_deadlines import RollbackDeadlines
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import Forbidden, NotFound, Outdated, VswitchctlError
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.interruptions import InterruptionView
 from vswitchctl.reconcile.workers import DatabaseWorker
+from vswitchctl.runtime.boot_clock import since_boot
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 
@@ -21,15 +23,14 @@ LOG = logging.getLogger(__name__)
 LOOK_INTERVAL = 10.0
 """The maximum number of seconds between checks for changes that were not confirmed in time.
 
-Polling is needed because a change that affects only other hosts does not wake this worker. Polling also
-handles jumps of the system clock, for example when NTP sets it after a boot.
+Polling is needed because a change that affects only other hosts does not wake this worker.
 """
 
 RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
-OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
-"""The extra time that a host waits before rolling back another host's unconfirmed change.
+OTHER_HOSTS_DELAY = scaled(5.0)
+"""The extra seconds that a host waits before rolling back another host's unconfirmed change.
 
 Normally, the host that made the change rolls it back. The other hosts step in if that host has lost its
 connection.
@@ -58,6 +59,7 @@ class UnconfirmedChanges(DatabaseWorker):
         roll_back: Callable[[Unconfirmed], object],
         find_interruptions: Callable[[Unconfirmed], Sequence[InterruptionView]],
         journal: Journal,
+        run_dir: Path,
     ) -> None:
         """Create the worker, which calls `roll_back` for each expired change.
 
@@ -70,26 +72,29 @@ class UnconfirmedChanges(DatabaseWorker):
         self._roll_back = roll_back
         self._find_interruptions = find_interruptions
         self._journal = journal
+        self._deadlines = RollbackDeadlines(host, run_dir)
         self._handled: frozenset[Unconfirmed] = frozenset()
         self._last_error = ""
 
     def _look(self) -> float:
         """Roll back the expired changes, and return the number of seconds until the next check."""
         waiting = frozenset(self._store.unconfirmed())
+        deadlines = self._deadlines.follow(waiting)
         self._handled &= waiting
         for change in sorted(waiting - self._handled):
-            if self._seconds_until_rollback(change) <= 0:
+            if self._seconds_until_rollback(change, deadlines[change]) <= 0:
                 self._expire(change)
         # A change that is due but not handled has failed to roll back, so it is retried after a pause.
         delays = [
-            self._seconds_until_rollback(change) or RETRY_INTERVAL for change in waiting - self._handled
+            self._seconds_until_rollback(change, deadlines[change]) or RETRY_INTERVAL
+            for change in waiting - self._handled
         ]
         return min([LOOK_INTERVAL, *delays])
 
-    def _seconds_until_rollback(self, change: Unconfirmed) -> float:
+    def _seconds_until_rollback(self, change: Unconfirmed, deadline: float) -> float:
         """Return the seconds until this host must roll back a change, or 0 if the rollback is due."""
-        until = change.until if change.host == self._host else change.until + OTHER_HOSTS_DELAY
-        return max(0.0, (until - datetime.now(UTC)).total_seconds())
+        delay = 0.0 if change.host == self._host else OTHER_HOSTS_DELAY
+        return max(0.0, deadline + delay - since_boot())
 
     def _read_interruptions(self, change: Unconfirmed) -> list[str]:
         try:

@@ -135,6 +135,7 @@ def serve_api(
             roll_back=host.writer.roll_back_unconfirmed,
             find_interruptions=partial(find_rollback_interruptions, host, peers),
             journal=journal,
+            run_dir=settings.run_dir,
         ),
         problem_monitor,
         maintenance,
