@@ -14,6 +14,7 @@ from vswitchctl import config_file, durable
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.ovsdb_addresses import check_private_way
+from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.runtime.time_scale import scaled
 
 PREFIX: Final = config_file.PREFIX
@@ -470,8 +471,10 @@ def make_private(path: Path) -> None:
     try:
         durable.make_directory(path, 0o700)
     except OSError as error:
-        raise UserError(
-            f"cannot create the directory {path}: {error.strerror}",
+        raise write_error(
+            f"cannot create the directory {path}",
+            path,
+            error,
             (
                 f"run the command as root, or set the environment variables {PREFIX}RUN_DIR and "
                 f"{PREFIX}STATE_DIR to directories that you can write to"
