@@ -9,7 +9,8 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.service_limits import assert_confined
-from tests.support.daemon.stack import Stack
+from tests.support.daemon.stack import Stack, machine
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.ci
 
@@ -49,9 +50,11 @@ def test_the_first_start_is_forked_and_a_restart_is_real(fresh_stack: Stack) -> 
     assert os.getsid(first) == first
     assert_confined(first)
     streams = open_files(first)
+    before = machine()
     fresh_stack.cli("restart")
     assert not is_forked(fresh_stack.daemon_pid())
     assert open_files(fresh_stack.daemon_pid()) == streams
+    until(lambda: machine() == before, "the processes look as they did before the restart")
 
 
 @pytest.mark.full

@@ -123,7 +123,7 @@ def machine() -> dict[str, list[str]]:
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             try:
-                command = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode()
+                command = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode().rstrip()
             except (FileNotFoundError, ProcessLookupError):
                 continue
             if "ovs" in command.split(" ")[0] or any(one in command for one in OURS):
