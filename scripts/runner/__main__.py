@@ -18,10 +18,13 @@ from typing import Final
 
 from scripts.runner.batches import Pool
 from scripts.runner.budget import earlier_failures, run_within_budget
+from scripts.runner.changes import affected_units, still_passing
+from scripts.runner.full_tier import FullTier, this_week
 from scripts.runner.record import Record, default_directory
+from scripts.runner.schedule import scheduled_seconds
 from scripts.runner.smoke import packet_units, smoke_units
 from scripts.runner.trees import tree_id, working_tree
-from scripts.runner.units import ROOT, SCRIPTS, TIERS, Unit, command_for
+from scripts.runner.units import CORES, ROOT, SCRIPTS, TIERS, Unit, command_for
 
 PASSED: Final = 0
 FAILED: Final = 1
@@ -83,6 +86,25 @@ def required_units(units: Sequence[Unit], options: argparse.Namespace, root: Pat
     return in_tier
 
 
+def without_repetitions(pool: Pool, units: Sequence[Unit]) -> list[Unit]:
+    """Return the units that the full tier runs without --soak, and list the others in a file."""
+    affected = {*affected_units(units, pool.record, pool.root), *earlier_failures(units, pool.record)}
+    selected = FullTier.read(pool.root).select(units, affected, this_week())
+    if left_out := sorted(set(units) - set(selected)):
+        listing = pool.log_directory / "unchanged"
+        listing.write_text("".join(f"{unit.name}\n" for unit in left_out))
+        pool.say("omitted", f"{len(left_out)} units wait for a change, their week or --soak. See {listing}.")
+    return selected
+
+
+def resume(pool: Pool, units: Sequence[Unit], required: Sequence[Unit], tree: str) -> None:
+    """Take over the results for the present files, and the passes that no edit can have affected."""
+    earlier = {unit.name: True for unit in still_passing(units, pool.record, pool.root)}
+    earlier |= {result.unit: result.passed for result in pool.record.results if result.tree == tree}
+    pool.outcomes = {unit: earlier[unit.name] for unit in required if unit.name in earlier}
+    pool.say("resumed", f"{len(pool.outcomes)} of {len(required)} units have a result that still holds.")
+
+
 def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
     """Run the units that the options ask for, print the summary, and return the exit code."""
     tree = working_tree(pool.root)
@@ -91,10 +113,10 @@ def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
         sys.exit("test: --budget and --resume need a Git checkout, to see which files have changed.")
     identifier = tree_id(tree)
     required = required_units(units, options, pool.root)
+    if options.tier == "full" and not (options.soak or options.only):
+        required = without_repetitions(pool, required)
     if options.resume:
-        earlier = {result.unit: result.passed for result in pool.record.results if result.tree == identifier}
-        pool.outcomes = {unit: earlier[unit.name] for unit in required if unit.name in earlier}
-        pool.say("resumed", f"{len(pool.outcomes)} of {len(required)} units have a result for these files.")
+        resume(pool, units, required, identifier)
     waiting = [unit for unit in required if unit not in pool.outcomes]
     slow = [unit for unit in waiting if unit.tier == "full"]
     fills_budget = has_budget and options.tier == "ci" and not options.only
@@ -149,13 +171,13 @@ def _print_failures(pool: Pool, failed: Sequence[Unit], tree: str) -> None:
 
 def save_durations(record: Record, units: Sequence[Unit]) -> None:
     record.save_durations(units)
-    for tier in TIERS:
-        in_tier = [unit for unit in units if unit.tier == tier]
-        measured = list(filter(record.is_measured, in_tier))
-        minutes = sum(map(record.cost, measured)) / 60
-        print(
-            f"{tier}: {len(measured)} of {len(in_tier)} units have a duration, and add {minutes:.1f} minutes"
-        )
+    measured = list(filter(record.is_measured, units))
+    selected = FullTier.read(ROOT).select(measured, (), this_week())
+    print(f"{len(measured)} of {len(units)} units have a duration.")
+    for position, tier in enumerate(TIERS):
+        in_tier = [unit for unit in selected if TIERS.index(unit.tier) <= position]
+        minutes = scheduled_seconds(in_tier, record.seconds, CORES) / 60
+        print(f"The tier {tier} takes {minutes:.0f} minutes on {CORES} cores.")
 
 
 def main() -> int:

@@ -16,13 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from scripts.runner.record import Record
+from scripts.runner.schedule import Queue, Running, queues
 from scripts.runner.trees import working_tree
-from scripts.runner.units import SLOTS, Unit
-
-SHORTEST_BATCH_SECONDS: Final = 20
-LONGEST_BATCH_SECONDS: Final = 300
-BATCH_SHARE: Final = 0.8
-"""A batch takes this part of its slot's remaining work. Short batches later make up for wrong estimates."""
+from scripts.runner.units import Unit
 
 MARGIN: Final = 1.2
 """A batch starts only if it can take this many times its estimate and still end before the deadline."""
@@ -90,11 +86,10 @@ class Pool:
         return MARGIN * seconds < self.seconds_left()
 
     def run(self, units: Iterable[Unit]) -> None:
-        """Run the units that fit before the deadline. Long ones start first, so no core idles at the end."""
-        ordered = sorted(units, key=self.record.seconds, reverse=True)
+        """Run the units that fit before the deadline."""
         try:
-            self._run_queue([unit for unit in ordered if not unit.alone], SLOTS)
-            self._run_queue([unit for unit in ordered if unit.alone], slots=1)
+            for queue in queues(units, self.record.seconds):
+                self._run_queue(queue)
         finally:
             for batch in self._running:
                 batch.stop()
@@ -106,32 +101,18 @@ class Pool:
         minutes, seconds = divmod(int(time.monotonic() - self.started), 60)
         print(f"[{minutes:2}:{seconds:02}] {word:7} {text}", flush=True)
 
-    def _run_queue(self, queue: list[Unit], slots: int) -> None:
-        while (queue or self._running) and self.seconds_left() > 0:
-            queue[:] = filter(self.fits, queue)
-            while queue and len(self._running) < slots:
-                self._start(self._take_batch(queue, slots))
+    def _run_queue(self, queue: Queue) -> None:
+        while (queue.units or self._running) and self.seconds_left() > 0:
+            queue.units[:] = filter(self.fits, queue.units)
+            while units := queue.take_batch(list(map(self._progress, self._running)), self.fits):
+                self._start(units)
             time.sleep(0.2)
             for batch in list(self._running):
                 self._poll(batch)
 
-    def _take_batch(self, queue: list[Unit], slots: int) -> list[Unit]:
-        """Remove the next batch from the queue. Few batches mean few starts, but all should end together."""
-        remaining = sum(map(self.record.seconds, queue))
-        for batch in self._running:
-            elapsed = time.monotonic() - batch.started
-            remaining += max(0, sum(map(self.record.seconds, batch.units)) - elapsed)
-        share = BATCH_SHARE * remaining / slots
-        limit = min(max(share, SHORTEST_BATCH_SECONDS), LONGEST_BATCH_SECONDS)
-        units = [queue.pop(0)]
-        seconds = self.record.seconds(units[0])
-        for unit in list(queue):
-            total = seconds + self.record.seconds(unit)
-            if unit.group == units[0].group and total <= limit and self.fits(unit, seconds):
-                queue.remove(unit)
-                units.append(unit)
-                seconds = total
-        return units
+    def _progress(self, batch: Batch) -> Running:
+        elapsed = time.monotonic() - batch.started
+        return Running(batch.units[0], max(0, sum(map(self.record.seconds, batch.units)) - elapsed))
 
     def _start(self, units: list[Unit]) -> None:
         self._batch_count += 1

@@ -24,6 +24,7 @@ class Area(NamedTuple):
     name: str
     sources: list[str]
     tests: list[str]
+    affects_all: bool
 
     def contains(self, path: str) -> bool:
         return any(path == source or path.startswith(f"{source}/") for source in self.sources)
@@ -31,9 +32,13 @@ class Area(NamedTuple):
     def rank(self, unit: Unit) -> int | None:
         """Return the position of the first pattern that matches the unit, or None if there is none."""
         for position, pattern in enumerate(self.tests):
-            if fnmatchcase(unit.path, path_pattern(pattern)):
+            if matches(unit, pattern):
                 return position
         return None
+
+
+def matches(unit: Unit, pattern: str) -> bool:
+    return fnmatchcase(unit.path, path_pattern(pattern))
 
 
 def path_pattern(pattern: str) -> str:
@@ -46,7 +51,10 @@ def path_pattern(pattern: str) -> str:
 
 def read_areas(root: Path) -> list[Area]:
     tables = tomllib.loads((root / "tests/areas.toml").read_text())
-    return [Area(name, table["sources"].split(), table["tests"].split()) for name, table in tables.items()]
+    return [
+        Area(name, table["sources"].split(), table["tests"].split(), table.get("affects_all", False))
+        for name, table in tables.items()
+    ]
 
 
 def affected_units(units: Sequence[Unit], record: Record, root: Path) -> list[Unit]:
@@ -74,6 +82,38 @@ def affected_units(units: Sequence[Unit], record: Record, root: Path) -> list[Un
     return list(dict.fromkeys(unit for _, _, unit in sorted(turns)))
 
 
+def still_passing(units: Sequence[Unit], record: Record, root: Path) -> set[Unit]:
+    """Return the units of the full tier that passed last time, and that no edit since then can affect.
+
+    `units` must be all units, because an edit is only harmless if it is known to belong to others. The
+    tiers quick and ci are left out, because the areas do not list them all.
+    """
+    areas = read_areas(root)
+    code = {unit.path: _test_code(unit.path, root) for unit in units}
+    code_of_some_tests = set().union(*code.values())
+    code_of_all_tests = _test_code("tests/conftest.py", root)
+
+    @functools.cache
+    def areas_of(path: str) -> list[Area]:
+        return [area for area in areas if area.contains(path)]
+
+    def can_affect(path: str, unit: Unit) -> bool:
+        if path in code_of_all_tests or path in code[unit.path]:
+            return True
+        if not areas_of(path):
+            return path not in code_of_some_tests
+        if all(area.rank(unit) is None for area in areas):
+            return True  # Nothing says which sources this unit depends on.
+        return any(area.affects_all or area.rank(unit) is not None for area in areas_of(path))
+
+    passed = [unit for unit in units if unit.name in record.latest and record.latest[unit.name].passed]
+    kept = set()
+    for unit, changed in _changes_of(passed, record, root):
+        if unit.tier == "full" and not any(can_affect(path, unit) for path in changed):
+            kept.add(unit)
+    return kept
+
+
 def _changes_of(units: Iterable[Unit], record: Record, root: Path) -> Iterator[tuple[Unit, set[str]]]:
     """Yield each unit with the files that differ from its last run.
 
@@ -94,11 +134,11 @@ def _changes_of(units: Iterable[Unit], record: Record, root: Path) -> Iterator[t
 
 
 def _test_code(path: str, root: Path) -> set[str]:
-    """Return a test file with its folder's fixtures and data, and all support code that these import."""
+    """Return a test file with its folders' fixtures and data, and all support code that these import."""
     if not path.startswith("tests/"):
         return set()
     found = set()
-    waiting = [path, str(Path(path).with_name("conftest.py"))]
+    waiting = [path, *(str(folder / "conftest.py") for folder in Path(path).parents[:-2])]
     while waiting:
         file = waiting.pop()
         if file not in found:

@@ -34,6 +34,12 @@ def default_directory() -> Path:
     return Path(os.environ.get("VSWITCHCTL_CACHE") or caches / "vswitchctl") / "test-results"
 
 
+def read_durations(file: Path) -> dict[str, float]:
+    """Return the seconds of each unit by its name."""
+    lines = (line.split(maxsplit=1) for line in file.read_text().splitlines())
+    return {name: float(seconds) for seconds, name in lines}
+
+
 class Record:
     """A folder with two files for each tree: the hashes of its files, and a line for each result."""
 
@@ -41,12 +47,9 @@ class Record:
         directory.mkdir(parents=True, exist_ok=True)
         self._directory = directory
         self._durations_file = durations_file
-        self._seconds: dict[str, float] = {}
+        self._seconds = read_durations(durations_file)
         self.results: list[Result] = []
         self.latest: dict[str, Result] = {}
-        for line in durations_file.read_text().splitlines():
-            seconds, name = line.split(maxsplit=1)
-            self._seconds[name] = float(seconds)
         for result in sorted(self._read_results()):
             self._remember(result)
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import shlex
 import subprocess
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -17,11 +18,16 @@ USERSPACE: Final = "userspace"
 KERNEL: Final = "kernel"
 DEBIAN_KERNEL: Final = "debian-kernel"
 
-SLOTS: Final = len(os.sched_getaffinity(0)) + 1
-"""This many processes run at once, because each waits at times. With more, tests exceed their time limits."""
+CORES: Final = len(os.sched_getaffinity(0))
 
 QUICK_FOLDERS: Final = ("unit", "golden", "compat")
 """A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
+
+WAITING_FOLDERS: Final = ("system", "multihost", "faults", "chaos", "dataplane")
+"""On the userspace datapath, these tests wait for the product's timers for about half of their time."""
+
+BENCHMARKS: Final = ("tests/bench/test_small.py", "tests/migration/test_quickstart.py")
+"""These tests compare the product's speed with that of other programs, so they get the whole machine."""
 
 NEIGHBOUR_TESTS: Final = ("tests/kernel/test_apparmor.py", "tests/kernel/test_network_managers.py")
 """These tests need programs that are downloaded first, and a kernel that has booted with AppArmor."""
@@ -35,6 +41,15 @@ class Unit:
     tier: str
     datapath: str = USERSPACE
     alone: bool = False
+    is_repeated_on_kernel: bool = field(default=False, compare=False)
+    """All tests of the unit also run on the kernel datapath, and expect the same there."""
+    is_halved: bool = field(default=False, compare=False)
+    """Its random tests get half of their examples in this run."""
+
+    @classmethod
+    def named(cls, name: str) -> Unit:
+        path, tier, datapath, *alone = re.split(r" \(|, ", name.removesuffix(")"))
+        return cls(path, tier, datapath, bool(alone))
 
     @property
     def name(self) -> str:
@@ -43,10 +58,28 @@ class Unit:
             words.append("alone")
         return f"{self.path} ({', '.join(words)})"
 
+    def slots(self, cores: int) -> int:
+        """Return how many batches of this kind may run at once. With more, tests exceed their time limits."""
+        if self.is_benchmark:
+            return 1
+        if self.alone:
+            return cores
+        return cores + 2 if self.tier == "full" else cores + 1
+
     @property
     def share(self) -> float:
         """Return the part of the machine that the unit occupies."""
-        return 1 if self.alone else 1 / SLOTS
+        if self.alone or self.mostly_waits:
+            return 1 / self.slots(CORES)
+        return 1 / (CORES + 1)
+
+    @property
+    def mostly_waits(self) -> bool:
+        return self.datapath == USERSPACE and self.path.split("/")[1] in WAITING_FOLDERS
+
+    @property
+    def is_benchmark(self) -> bool:
+        return self.alone and self.path in BENCHMARKS
 
     @property
     def is_script(self) -> bool:
@@ -83,6 +116,7 @@ SCRIPTS: Final = (
     Unit("scripts/library-versions lowest", "full"),
     Unit("scripts/library-versions highest", "full"),
     Unit("scripts/other-debian", "full"),
+    Unit("scripts/other-debian --readme", "full"),
     Unit("scripts/other-debian --testing", "full"),
     Unit("scripts/try-package", "full"),
 )
@@ -95,6 +129,7 @@ def command_for(units: Sequence[Unit], directory: Path, options: Sequence[str] =
         return shlex.split(first.path)
     pytest = ["python", "-m", "pytest", "--durations=0", *options, *sorted({unit.path for unit in units})]
     pytest += [f"--unit={unit.name}" for unit in units]
+    pytest += [f"--halved-unit={unit.name}" for unit in units if unit.is_halved]
     if first.datapath != USERSPACE:
         machine = [
             "scripts/kernel-vm",

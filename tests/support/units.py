@@ -1,8 +1,9 @@
 """A pytest plugin through which `scripts/runner` lists the units, selects some, and learns their results."""
 
 import json
+import math
 from collections import Counter
-from dataclasses import astuple
+from dataclasses import astuple, replace
 from pathlib import Path
 
 from scripts.runner.units import DEBIAN_KERNEL, KERNEL, USERSPACE, Unit
@@ -14,6 +15,9 @@ def pytest_addoption(parser):
     group = parser.getgroup("scripts/runner")
     group.addoption("--unit-list", type=Path, metavar="FILE", help="Write the collected units to this file.")
     group.addoption("--unit", action="append", metavar="NAME", help="Run only the tests of these units.")
+    group.addoption(
+        "--halved-unit", action="append", default=[], metavar="NAME", help="Halve the examples of this unit."
+    )
     group.addoption("--unit-report", type=Path, metavar="FILE", help="Add a line when a unit has ended.")
 
 
@@ -37,12 +41,27 @@ def _possible_units(item):
     return units
 
 
+def _list_units(items):
+    is_repeated = {}
+    for item in items:
+        units = units_of(item)
+        has_twin = len(units) == 2 and "datapath" not in item.fixturenames
+        for unit in units:
+            is_repeated[unit] = is_repeated.get(unit, unit.datapath == USERSPACE) and has_twin
+    return [replace(unit, is_repeated_on_kernel=is_repeated[unit]) for unit in sorted(is_repeated)]
+
+
+def _halve_examples(functions):
+    """Hypothesis has no public way to change a test's settings, and its own plugin does it like this."""
+    for function in functions:
+        if own := getattr(function, "_hypothesis_internal_use_settings", None):
+            half = math.ceil(own.max_examples / 2)
+            function._hypothesis_internal_use_settings = type(own)(own, max_examples=half)
+
+
 def pytest_collection_modifyitems(config, items):
     if config.option.unit_list:
-        units = set()
-        for item in items:
-            units.update(units_of(item))
-        config.option.unit_list.write_text(json.dumps([astuple(unit) for unit in sorted(units)]))
+        config.option.unit_list.write_text(json.dumps([astuple(unit) for unit in _list_units(items)]))
     if config.option.unit:
         wanted = set(config.option.unit)
         names = {}
@@ -51,6 +70,7 @@ def pytest_collection_modifyitems(config, items):
                 names[item.nodeid] = name
         config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in names])
         items[:] = [item for item in items if item.nodeid in names]
+        _halve_examples({item.function for item in items if names[item.nodeid] in config.option.halved_unit})
         config.pluginmanager.register(UnitReport(config.option.unit_report, names))
 
 

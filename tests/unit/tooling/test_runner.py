@@ -12,7 +12,7 @@ import pytest
 
 from scripts.runner.__main__ import FAILED, INCOMPLETE, PASSED, parse_options, run
 from scripts.runner.batches import Pool
-from scripts.runner.changes import affected_units, path_pattern, read_areas
+from scripts.runner.changes import affected_units, path_pattern, read_areas, still_passing
 from scripts.runner.record import Record
 from scripts.runner.trees import working_tree
 from scripts.runner.units import SCRIPTS, Unit
@@ -26,6 +26,16 @@ tests = "system/nat system/nat_*"
 [cluster]
 sources = "src/cluster"
 tests = "system/cluster bench/*"
+[libraries]
+sources = "requirements.txt"
+tests = "installation/*"
+affects_all = true
+"""
+FULL_TIER = """
+budget_minutes = 1
+after_changes = ["bench/*"]
+halved = ["system/nat_random"]
+on_kernel = { in_even_weeks = [], in_odd_weeks = [] }
 """
 TEST = """
 import os, pathlib, time, pytest
@@ -47,6 +57,7 @@ class Project:
         self.units = []
         self.write(".gitignore", "build\n__pycache__\n.pytest_cache\n")
         self.write("tests/areas.toml", AREAS)
+        self.write("tests/full.toml", FULL_TIER)
         self.write("build/durations", "")
         self.write("build/ran", "")
         self.git("init", "-q")
@@ -81,6 +92,7 @@ class Project:
             environment = ["env", f"PYTHONPATH={ROOT}", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"]
             pytest = [sys.executable, "-m", "pytest", "-ptests.support.tiers", "-ptests.support.units"]
             options = [f"--unit={unit.name}" for unit in units] + [f"--unit-report={directory}/report"]
+            options += [f"--halved-unit={unit.name}" for unit in units if unit.is_halved]
             paths = sorted(unit.path for unit in units)
             return [
                 "sh",
@@ -182,6 +194,77 @@ def test_a_killed_run_ends_its_tests_and_repeats_only_what_was_running(project):
     project.write("src/nat/app.py", "")
     project.run("--tier=full", "--resume")
     assert project.ran() == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize(
+    ("edited", "kept"),
+    [
+        ("src/nat/app.py", ["cluster"]),
+        ("tests/system/test_nat.py", ["cluster", "without_area"]),
+        ("tests/support/peers.py", ["nat", "without_area"]),
+        ("tests/system/conftest.py", []),
+        ("tests/support/plugin.py", []),
+        ("requirements.txt", []),
+        ("src/unknown.py", []),
+    ],
+)
+def test_a_pass_is_kept_only_if_the_edit_is_known_to_concern_other_units(project, edited, kept):
+    project.write("tests/conftest.py", 'pytest_plugins = ["tests.support.plugin"]')
+    project.add("nat", imports="import tests.support.plugin")
+    project.add("cluster", imports="import tests.support.peers")
+    project.add("without_area")
+    project.add("nat_basics", tier="ci")
+    failed = project.add("nat_failed")
+    record = project.record()
+    tree = record.add_tree(working_tree(project.root))
+    for unit in project.units:
+        record.add(unit, tree, passed=unit != failed, seconds=1)
+    project.write(edited, "# An edit")
+    units = still_passing(project.units, record, project.root)
+    assert sorted(Path(unit.path).stem.removeprefix("test_") for unit in units) == kept
+
+
+def test_a_resumed_run_repeats_what_an_edit_affects(project):
+    project.add("nat")
+    project.add("cluster")
+    assert project.run("--tier=full") == PASSED
+    assert project.ran() == ["cluster", "nat"]
+    project.write("src/nat/app.py", "")
+    assert project.run("--tier=full", "--resume") == PASSED
+    assert project.ran() == ["nat"]
+
+
+def test_a_unit_outside_the_full_tier_runs_after_a_change_until_it_passes(project):
+    project.add("speed", "assert os.path.exists('build/mended')", folder="bench")
+    project.commit()
+    assert project.run("--tier=full") == PASSED
+    assert project.ran() == []
+    project.write("src/cluster/peers.py", "")
+    assert project.run("--tier=full") == FAILED
+    project.write("build/mended", "")
+    assert project.run("--tier=full") == PASSED
+    assert project.ran() == ["speed", "speed"]
+    assert project.run("--tier=full") == PASSED
+    assert project.ran() == []
+    assert project.run("--tier=full", "--soak") == PASSED
+    assert project.ran() == ["speed"]
+
+
+@pytest.mark.ci
+def test_a_random_test_gets_all_its_examples_only_after_a_change(project):
+    imports = "from hypothesis import given, settings, strategies"
+    body = (
+        "pass\n@settings(max_examples=10, database=None, deadline=None)\n@given(strategies.integers())\n"
+        "def test_random(number): open('build/ran', 'a').write('example ')"
+    )
+    project.write(".gitignore", "build\n__pycache__\n.pytest_cache\n.hypothesis\n")
+    project.add("nat_random", body, imports=imports)
+    project.commit()
+    assert project.run("--tier=full") == PASSED
+    assert project.ran().count("example") == 5
+    project.write("src/nat/app.py", "")
+    assert project.run("--tier=full") == PASSED
+    assert project.ran().count("example") == 10
 
 
 def has_ended(pid):

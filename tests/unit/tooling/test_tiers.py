@@ -101,6 +101,19 @@ def test_each_test_runs_exactly_once_on_each_of_its_datapaths(tmp_path):
     ]
 
 
+def test_a_unit_is_repeated_on_the_kernel_only_if_all_its_tests_expect_the_same_there(tmp_path):
+    twin = "@pytest.mark.both_datapaths\ndef test_twin(): pass\n"
+    files = {
+        "tests/system/test_same.py": twin,
+        "tests/system/test_mixed.py": f"def test_plain(): pass\n{twin}",
+        "tests/system/test_differing.py": twin.replace("()", "(datapath)"),
+    }
+    collect(tmp_path, files, "--unit-list=units")
+    units = [Unit(*fields) for fields in json.loads((tmp_path / "units").read_text())]
+    repeated = [unit for unit in units if unit.is_repeated_on_kernel]
+    assert repeated == [Unit("tests/system/test_same.py", "full")]
+
+
 def test_a_measurement_in_the_ci_tier_is_refused(tmp_path):
     text = "@pytest.mark.ci\n@pytest.mark.alone\ndef test_rate(): pass\n"
     result = collect(tmp_path, {"system/test_rate.py": text})
