@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands import run
+from tests.support.daemon.forked import REAL_STARTS
 from tests.support.daemon.service_limits import assert_confined
 from tests.support.daemon.stack import Stack, machine
 from tests.support.waiting import until
@@ -33,6 +34,12 @@ from tests.support.daemon.forked_starts import SECRETS
 ours = [name for name in modules if name.startswith(("vswitchctl", "openflow_apps"))]
 print(json.dumps([sorted(ours), sorted(module.__name__ for module, _ in SECRETS)]))
 """
+
+
+@pytest.fixture(autouse=True)
+def without_reasons_for_real_starts(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("PYTHONPATH", REAL_STARTS):
+        monkeypatch.delenv(name, raising=False)
 
 
 def is_forked(pid: int) -> bool:
