@@ -92,6 +92,17 @@ def test_a_change_writes_only_its_own_rows(connect: Open, file: RowFile) -> None
     assert sorted(table for table, _, _ in file.read()) == ["ACL", "ACL_Rule"]
 
 
+def test_a_change_does_not_write_the_list_of_claims(connect: Open, file: RowFile) -> None:
+    writer = connect()
+    saved_claims = []
+    for bridge in ("first", "second"):
+        stored = writer.write(lans("site", "a", bridge=bridge), {})
+        writer.save(file)
+        saved_claims += [columns["claims"] for table, _, columns in file.read() if table == "Topology"]
+        assert restored_intent(connect, file) == {"site": stored}
+    assert saved_claims[0] == saved_claims[1]
+
+
 def test_a_damaged_file_is_reported_and_replaced(connect: Open, file: RowFile) -> None:
     writer = connect()
     stored = writer.write(lans("site", "a"), {})
