@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.switch.netlink_host import netlink_host
 from vswitchctl.drivers.dnsmasq.changed_addresses import prepare_for_changed_addresses
+from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets, stop_forwarding
 from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.drivers.netlink.channel import Channel
@@ -56,10 +57,10 @@ def test_calls_work_in_an_event_loop_and_close_their_descriptors(host) -> None:
 def test_a_narrower_rule_does_not_replace_the_blackhole_rule(host, selector) -> None:
     Path("/proc/sys/net/ipv6/conf/all/forwarding").write_text("1")
     ip(f"-6 rule add {selector} iif eth0 priority 1 blackhole")
-    assert forwards_packets(host.host.name)
+    assert with_channel_in(host.host.name, forwards_packets)
     for _ in range(2):
         call_iproute(stop_forwarding)
-    assert not forwards_packets(host.host.name)
+    assert not with_channel_in(host.host.name, forwards_packets)
     for family in ("-4", "-6"):
         assert ip(f"{family} rule").count("1:\tfrom all iif eth0 blackhole") == 1
 

@@ -92,7 +92,11 @@ def test_the_flows_alone_stop_forwarding_and_the_keeper_repairs_the_namespace(se
 
 
 def test_the_rules_alone_stop_forwarding_and_the_kernel_reports_them(service: Host) -> None:
-    from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
+    from vswitchctl.drivers.dnsmasq import no_forwarding
+    from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
+
+    def forwards_packets(namespace: str) -> bool:
+        return with_channel_in(namespace, no_forwarding.forwards_packets)
 
     def forwarded_datagrams() -> int:
         counters = inside("cat", "/proc/net/snmp6", namespace=service.namespace).split()

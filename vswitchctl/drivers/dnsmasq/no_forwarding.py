@@ -19,7 +19,6 @@ from pyroute2.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, rtnl
 from pyroute2.netlink.rtnl.fibmsg import FR_ACT_BLACKHOLE
 
 from vswitchctl.drivers.dnsmasq.instance import DEVICE
-from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 from vswitchctl.drivers.netlink.parse import attributes
@@ -65,14 +64,6 @@ class _Rule(NamedTuple):
     selectors: dict[int, bytes]
 
 
-def forwards_packets(namespace: str) -> bool:
-    """Check whether dnsmasq's network namespace would forward IPv4 or IPv6 packets from clients.
-
-    Raises OSError if the namespace cannot be read.
-    """
-    return with_channel_in(namespace, _forwards)
-
-
 def stop_forwarding(iproute: IPRoute) -> None:
     """Add the missing blackhole rules, and turn IPv4 forwarding off, in the calling thread's namespace."""
     (_SETTINGS[socket.AF_INET] / "ip_forward").write_text("0")
@@ -89,7 +80,8 @@ def ip_families() -> list[socket.AddressFamily]:
     return [family for family, directory in _SETTINGS.items() if directory.exists()]
 
 
-def _forwards(channel: Channel) -> bool:
+def forwards_packets(channel: Channel) -> bool:
+    """Check whether the namespace of the channel and of the calling thread would forward clients' packets."""
     rules = _read_rules(channel)
     for family in ip_families():
         if _discards_first([rule for rule in rules if rule.family == family]):

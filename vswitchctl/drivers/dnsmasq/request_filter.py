@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from vswitchctl.drivers.dnsmasq.instance import DEVICE
-from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
@@ -220,9 +219,9 @@ PROGRAM: Final = bpf.assemble(
 ) + bpf.assemble([*_check_dhcp_type(), *_VERDICTS])
 
 
-def has_request_filter(namespace: str) -> bool:
-    """Check whether the tc ingress filter is installed on dnsmasq's interface. Raises OSError."""
-    return with_channel_in(namespace, lambda channel: has_program(channel, channel.index(DEVICE), PROGRAM))
+def has_request_filter(channel: Channel) -> bool:
+    """Check whether dnsmasq's interface has the tc ingress filter. Raises OSError or ApplyError."""
+    return has_program(channel, channel.index(DEVICE), PROGRAM)
 
 
 def install_request_filter(channel: Channel, index: int) -> None:

@@ -117,7 +117,8 @@ def _send_probes(
         if token in probes or token in self_tests:
             with changed:
                 received.add(token)
-                changed.notify()
+                if received.issuperset(probes):  # Waking the sender for each reply would be costly.
+                    changed.notify()
 
     def send(batch: list[bytes]) -> None:
         for bridge in {probes[token].bridge for token in batch}:
