@@ -25,7 +25,7 @@ from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE, Problem
 from vswitchctl.runtime.time_scale import scaled
 
-KEPT_IDLE_TIMEOUT = scaled(60.0)
+KEPT_IDLE_TIMEOUT = round(scaled(60.0))
 """The idle timeout of a connection that another host has asked to keep, which is three status checks."""
 
 _log = logging.getLogger(__name__)
