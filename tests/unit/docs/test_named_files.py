@@ -14,7 +14,14 @@ FOLDERS = ("vswitchctl", "openflow_apps", "scripts", "tests")
 GENERATED = {"node_modules", "static", "manual_site"}
 FILE_NAME = re.compile(r"(?<![\w./*{}-])(?:[\w-]+/)*[\w-]+\.(?:py|tsx?)\b")
 
-FOREIGN = ("ovs/", "gns3server/", "readwrite/graphml.py", "examples/miniedit.py", "rest_router.py")
+FOREIGN = (
+    "ovs/",
+    "pydantic_core/",
+    "gns3server/",
+    "readwrite/graphml.py",
+    "examples/miniedit.py",
+    "rest_router.py",
+)
 """The names of other projects' files begin like this."""
 
 
