@@ -136,7 +136,7 @@ def test_no_route_shows_a_tenant_what_belongs_to_another(fresh_stack: Stack, tmp
     file.write_text(json.dumps(site.document))
     fresh_stack.apply(file)
     peers = send_traffic(site)
-    leaks = []
+    problems = []
     answered = set()
     verdicts = set()
     calls = list_tenant_calls()
@@ -155,12 +155,13 @@ def test_no_route_shows_a_tenant_what_belongs_to_another(fresh_stack: Stack, tmp
                 for request in requests:
                     path, query, body = request
                     reply = http.request(call.method, http.base_url.join(path), params=query, json=body)
-                    assert reply.status_code in (200, 400, 403, 404, 422), (request, reply.text)
-                    leaks += [f"{tenant}: {leak}" for leak in find_leaks(reply, request, hidden)]
+                    if reply.status_code not in (200, 400, 403, 404, 422):
+                        problems.append(f"{tenant}: {request} fails with {reply.text}")
+                    problems += [f"{tenant}: {leak}" for leak in find_leaks(reply, request, hidden)]
                     if reply.is_success:
                         answered.add(call.path)
                     if reply.is_success and body:
                         verdicts.add(reply.json()["forth"]["verdict"])
-    assert not leaks, "\n".join(leaks)
+    assert not problems, "\n".join(problems)
     assert {call.path for call in calls} - answered == NEED_VMS
     assert verdicts >= {"delivered", "answered", "dropped", "blocked", "rejected"}
