@@ -54,7 +54,7 @@ class TenantSite:
         self._random = Random(seed)
         self.owned = {tenant: Property() for tenant in TENANTS}
         self.written: defaultdict[str, set[str]] = defaultdict(set)
-        """The addresses of others that a tenant's own objects contain, such as a next hop."""
+        """The addresses of others in a tenant's own objects: next hops, and NAT addresses in its subnet."""
         self.nat_addresses: list[str] = []
         self.floating_ip_of: dict[str, str] = {}
         self.address_of: dict[str, str] = {}
@@ -140,6 +140,7 @@ class TenantSite:
         self.owned[tenant].addresses += [nat, own_floating]
         self.owned[guest].addresses.append(guest_floating)
         self.nat_addresses += [nat, own_floating, guest_floating]
+        self.written[PROVIDER].update(self.nat_addresses)
         floating = {own_floating: nodes[tenant][0], guest_floating: nodes[guest][1]}
         self.floating_ip_of |= {node: address for address, node in floating.items()}
         next_hop = self._random.choice(nodes[PROVIDER])
