@@ -31,4 +31,5 @@ def bridge_helpers(wiring: Wiring, datapaths: frozenset[str]) -> dict[str, bool]
     return {name: bridge.datapath_type not in datapaths for name, bridge in wiring.ovs.bridges.items()}
 
 
+# Apps read the ports with transferred connections from `Switch.carried`, whose name is a released interface.
 HOOKS = CompileHooks(flow_only_fields={"carried": _transferred, "has_helpers": bridge_helpers})
