@@ -113,7 +113,7 @@ def add_office(draft: Draft) -> None:
         _, router = draft.choose_router()
         draft.add_routed_network(router, "office", router["tenant"], ["192.168.8.0/24"])
         draft.add_endpoint("pc", "office", 11, draft.choose_bridge())
-        if draft.random.random() < 0.6:  # A router answers an undeclared system only if it is a next hop.
+        if draft.random.random() < 0.6:  # Otherwise, the file does not mention the system on the LAN.
             router["routes"].append(dict(_BRANCH_ROUTE))
     if nodes.pop("up-office", None) is None:
         draft.add_uplink("office", draft.choose_bridge())
