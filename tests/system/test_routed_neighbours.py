@@ -245,3 +245,12 @@ def test_the_commands_know_these_machines(site: Stack) -> None:
     assert "has not yet learned which endpoint" in site.cli("trace", "blue1", "10.2.0.77", code=1)
     assert "knows no interface" in site.cli("trace", "web1", "10.2.0.40", code=2)
     assert "the flows match the topology" in site.cli("verify", "open")
+
+
+def test_the_commands_trace_a_guest_with_the_addresses_that_it_really_has(site: Stack) -> None:
+    for version, address in zip(("4", "6"), FREE, strict=True):
+        assert reaches("web1", address)
+        for ends in (("web1", "free"), ("free", "web1")):
+            view = site.json("trace", *ends, "--tcp", "80", "--ip", version)
+            assert address in view["forth"]["packet"]
+            assert view["sentence"].endswith("the reply comes back")
