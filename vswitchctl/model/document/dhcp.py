@@ -11,6 +11,7 @@ from pydantic import (
     Field,
     StrictBool,
     StringConstraints,
+    ValidationInfo,
 )
 
 from vswitchctl.model.document import patterns
@@ -44,6 +45,16 @@ def _require_ipv4(value: str) -> str:
     if ":" in value:
         raise InvalidValue("this DHCP key accepts only IPv4", "write an IPv4 address, e.g. 10.1.0.9")
     return value
+
+
+def _parse_resolver(value: str, info: ValidationInfo) -> str:
+    if value == "host":
+        return value
+    try:
+        return address(value, info)
+    except InvalidValue as error:
+        remedy = error.remedy or "write the server's IP address, or 'host' for the DNS servers of the host"
+        raise InvalidValue(error.problem, remedy) from error
 
 
 def _check_plain_text(value: str) -> str:
@@ -94,6 +105,7 @@ def _expand_boolean(value: Any) -> Any:
 
 Ip = Annotated[str, AfterValidator(address)]
 Ipv4 = Annotated[Ip, AfterValidator(_require_ipv4)]
+Resolver = Annotated[str, AfterValidator(_parse_resolver)]
 PlainText = Annotated[str, StringConstraints(max_length=255), AfterValidator(_check_plain_text)]
 OptionNumber = Annotated[str, BeforeValidator(_parse_option_number)]
 Options = Annotated[
@@ -211,7 +223,7 @@ class Dhcp(ClientDhcp):
             "such as api or *.apps, is in the network's domain. Default: none."
         ),
     )
-    resolvers: Annotated[tuple[Ip | Literal["host"], ...], ONE_OR_MANY] = key(
+    resolvers: Annotated[tuple[Resolver, ...], ONE_OR_MANY] = key(
         ("host",),
         schema=patterns.either({"const": "host"}, patterns.ADDRESS),
         examples=["host", ["192.0.2.53"]],

@@ -15,6 +15,7 @@ import yaml
 
 from vswitchctl.model.document.datapath_ids import PRINTED_DPID
 from vswitchctl.topology.formats.expansion import MAX_REPEATED_BYTES, MAX_REPEATED_VALUES, text_bytes
+from vswitchctl.topology.formats.split_values import report_split_values
 from vswitchctl.topology.formats.yaml_events import parse_events, report_syntax_error
 from vswitchctl.topology.loading.marked_data import (
     MAX_DEPTH,
@@ -120,12 +121,14 @@ class _Frame:
     - `size` counts the contained values, with aliases expanded.
     - `height` is the number of nesting levels inside the collection.
     - `bytes_before` is the parser's byte count at the start, from which the size in bytes is computed.
+    - `is_inline` is true if the collection is written in braces or brackets.
     """
 
     container: MarkedDict | MarkedList
     path: Path
     anchor: str | None = None
     bytes_before: int = 0
+    is_inline: bool = False
     key: Any = _NO_KEY
     key_place: Place | None = None
     merges: list[Any] = field(default_factory=list)
@@ -229,11 +232,15 @@ class _Composer:
         if event.anchor:
             self.open_anchors.add(event.anchor)
             self.anchor_depth += 1
-        self.stack.append(_Frame(container, self._path(), event.anchor, self.anchored_bytes))
+        self.stack.append(
+            _Frame(container, self._path(), event.anchor, self.anchored_bytes, bool(event.flow_style))
+        )
 
     def _end(self, _: yaml.Event) -> None:
         frame = self.stack.pop()
         if isinstance(frame.container, MarkedDict):
+            if frame.is_inline and None in frame.container.values():
+                report_split_values(frame.container, frame.path, self.source)
             self._merge(frame.container, frame)
         if frame.anchor:
             self.open_anchors.discard(frame.anchor)

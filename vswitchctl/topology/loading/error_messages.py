@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pydantic_core import ErrorDetails
 
+from vswitchctl.model.document.declaration import Model
 from vswitchctl.model.document.invalid_value import InvalidValue, NotARange, NotASubnet
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.loading.key_paths import declarations_at, written_examples
@@ -31,6 +33,8 @@ KINDS: Final[tuple[tuple[type, str], ...]] = (
     (list, "a list"),
     (tuple, "a list"),
 )
+
+_NUMBER_OR_ADDRESS: Final = re.compile(r"[0-9A-Fa-f:][0-9A-Fa-f.:/-]*")
 
 
 def kind_of(value: Any) -> str:
@@ -163,6 +167,12 @@ def _explain_out_of_range(details: ErrorDetails) -> ErrorExplanation:
     return f"the value {details['input']} is out of range", _suggest_range(details["loc"]), ()
 
 
+def _leading_keys(model: Model) -> list[str]:
+    """Return the keys that a mapping needs, or else its first few keys."""
+    required = [name for name, field in model.model_fields.items() if field.is_required()]
+    return required or [name for name in model.model_fields if name != "description"][:3]
+
+
 def _explain_not_mapping(details: ErrorDetails) -> ErrorExplanation:
     loc = details["loc"]
     example = "write indented 'key: value' lines below this key, or write {key: value}"
@@ -177,6 +187,8 @@ def _explain_not_mapping(details: ErrorDetails) -> ErrorExplanation:
         isinstance(details["input"], list) and details["type"] == "dict_type" and declared and declared.models
     ):
         example = "write each entry as a name and a colon, without a leading dash, as in 'web1: {...}'"
+    elif len(models := declarations_at(loc).models) == 1:
+        example += f", with keys such as {', '.join(_leading_keys(models[0]))}"
     return f"expected a mapping, but found {kind_of(details['input'])}", example, ()
 
 
@@ -260,7 +272,7 @@ def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
         return problem if remedy else str(error), remedy, ()
     if isinstance(error, NotARange) and loc[0] == "routers" and loc[2:] == ("nat",):
         remedy = NAT_REMEDY  # The usual example is a private range, which would mislead here.
-    remedy = remedy or _suggest_address(value, loc)
+    remedy = _suggest_list(value, loc) or remedy or _suggest_address(value, loc)
     if remedy and isinstance(error, NotASubnet):
         problem = "the subnet address has host bits set"
     if error.example and not remedy:
@@ -273,6 +285,16 @@ def describe_expected(details: ErrorDetails) -> str:
     if details["type"] == "value_error":
         return _validator_error(details).problem
     return "expected a list" if details["type"] == "tuple_type" else ""
+
+
+def _suggest_list(value: Any, loc: Path) -> str:
+    """Show the list for several numbers or addresses in one string, if the key takes a list."""
+    if not isinstance(value, str) or not isinstance(loc[-1], int):
+        return ""
+    items = value.replace(",", " ").split()
+    if len(items) < 2 or not all(map(_NUMBER_OR_ADDRESS.fullmatch, items)):
+        return ""
+    return f"write several values as a list: [{shown(', '.join(items), quoted=False)}]"
 
 
 def _suggest_address(value: Any, loc: tuple[str | int, ...]) -> str:

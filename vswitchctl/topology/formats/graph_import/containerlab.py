@@ -7,10 +7,18 @@ from typing import Any, Final
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Hyperedge
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, shown
+from vswitchctl.topology.similar_names import nearest
 
 _HOST_KINDS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")
 """These containerlab node kinds are end hosts. All other kinds are bridges, switches or routers."""
+
+_NETWORK_KINDS: Final = ("bridge", "ovs-bridge", "srl", "ceos", "crpd", "xrd", "c8000", "cvx")
+_VENDORS: Final = (
+    *("vr-", "sonic-", "nokia_", "arista_", "juniper_", "cisco_", "dell_", "cumulus_", "mikrotik_", "aruba_"),
+    *("paloalto_", "fortinet_", "checkpoint_", "huawei_", "ipinfusion_", "keysight_"),
+)
+"""The other known kinds begin with these prefixes (schemas/clab.schema.json of containerlab)."""
 
 _EXTERNAL_NAMES: Final = ("host", "mgmt-net", "macvlan")
 """In containerlab's short link syntax, these reserved node names refer to something outside the lab."""
@@ -29,7 +37,7 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
         place = lab["nodes"].places[name]
         node = MarkedDict(place)
         settings = value if isinstance(value, MarkedDict) else MarkedDict(place)
-        node.put("kind", "namespace" if _node_kind(settings, lab) in _HOST_KINDS else "bridge", place)
+        node.put("kind", _convert_kind(_node_kind(settings, lab), notes), place)
         node.put("name", name, place)
         graph.vertices.put(name, node, place)
         for key in settings:
@@ -51,6 +59,24 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
             if key not in ("endpoints", "endpoint", "type"):
                 notes.attribute(key)
     return graph
+
+
+def _convert_kind(kind: str, notes: Notes) -> str:
+    if kind in _HOST_KINDS:
+        return "namespace"
+    if kind not in _NETWORK_KINDS and not kind.startswith(_VENDORS):
+        _note_unknown_kind(kind, notes)
+    return "bridge"
+
+
+def _note_unknown_kind(kind: str, notes: Notes) -> None:
+    cause = f"with the unknown kind {shown(kind)}" if kind else "without a kind"
+    remedy = f"for an end host, write 'kind: {nearest(kind, _HOST_KINDS) or 'linux'}'"
+    escaped_cause = cause.replace("{", "{{").replace("}", "}}")  # The plural is a format string.
+    notes.add(
+        f"1 node {cause} became a bridge; {remedy}",
+        f"{{count}} nodes {escaped_cause} became bridges; {remedy}",
+    )
 
 
 def _node_kind(settings: MarkedDict, lab: MarkedDict) -> str:
