@@ -73,6 +73,11 @@ class ServiceDriver:
         self._switch_sockets = switch_sockets
         self._topologies: Collection[str] | None = None
 
+    def withdraw_routers(self, services: Collection[str]) -> None:
+        """Withdraw the IPv6 routes of the instances that `retire` will delete, before their flows go."""
+        for namespace in self._namespaces.difference(services):
+            Instance(self._directory / namespace).withdraw_router()
+
     def retire(self, services: Collection[str], topologies: Collection[str] = ()) -> None:
         """Stop and delete the dnsmasq instances whose namespaces are not listed in `services`.
 

@@ -26,6 +26,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.distribution import DNSMASQ, install_remedy, locate_program
 from vswitchctl.drivers import apparmor
+from vswitchctl.drivers.dnsmasq.last_advertisement import send_last_advertisement
 from vswitchctl.drivers.netns import enter, run_in_namespace, runs_in
 from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
 from vswitchctl.drivers.processes.program_files import ProgramRecord, program_output
@@ -297,6 +298,8 @@ class Instance:
         )
         if not must_start and not changed:
             return False
+        if SETTINGS in changed and not _advertises(changed[SETTINGS]):
+            self.withdraw_router()
         (self.directory / LOADED).unlink(missing_ok=True)
         for name, text in changed.items():
             self._write(name, text)
@@ -307,6 +310,12 @@ class Instance:
             os.kill(pid, signal.SIGHUP)
         self._write(LOADED, str(pid))
         return False
+
+    def withdraw_router(self) -> None:
+        """Withdraw the IPv6 default route of the clients, if dnsmasq sends router advertisements."""
+        if _advertises(self._read(SETTINGS) or ""):
+            with suppress(OSError):  # Without its device, the service has no clients.
+                send_last_advertisement(self.namespace, DEVICE)
 
     def _needs_restart(self, changed: Mapping[str, str]) -> bool:
         """Check whether the changed files require a restart of dnsmasq instead of a reload.
@@ -445,6 +454,10 @@ class Instance:
         (self.directory / SETTINGS).unlink(missing_ok=True)
         self.stop()
         shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def _advertises(settings: str) -> bool:
+    return "enable-ra" in settings.splitlines()
 
 
 @contextmanager
