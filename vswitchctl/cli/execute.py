@@ -26,8 +26,9 @@ def execute(
 ) -> None:
     """Run a command in a namespace.
 
-    An argument that names a node of the same topology becomes that node's first IP address. The command keeps
-    your terminal, privileges and files, and you get its exit code.
+    The command resolves the names of the topology's nodes, and uses the DNS service of a network with dhcp.
+    An argument that is a node's name becomes that node's first IP address. The command keeps your terminal,
+    privileges and files, and you get its exit code.
     """
     from vswitchctl.api_client.local_namespace import find_namespace
     from vswitchctl.drivers.namespace_exec import become
@@ -41,4 +42,4 @@ def execute(
         namespace = find_namespace(client, node)
     if not literal:
         arguments = [namespace.addresses.get(word, word) for word in arguments]
-    become(node, [program, *arguments])
+    become(node, [program, *arguments], namespace.resolv_conf, namespace.hosts)

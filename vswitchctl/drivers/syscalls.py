@@ -65,6 +65,10 @@ def mount(source: str, target: str, kind: str = "none", options: str = "", *, fl
     check_result(result, f"mount {target}")
 
 
+def unmount(target: str) -> None:
+    check_result(LIBC.umount(target.encode()), f"umount {target}")
+
+
 def open_without_mounts(directory: str) -> int:
     """Return a descriptor of a directory in which no mount hides a file.
 

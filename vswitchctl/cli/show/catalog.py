@@ -88,7 +88,7 @@ def _node_names(node: Any) -> Iterator[str]:
 
 
 def _interface_names(view: Any) -> Iterator[str]:
-    yield from (view.name, view.node, view.mac)
+    yield from (view.name, view.node, view.mac, view.dns_name)
     if view.domain:
         yield f"{view.network}/{view.domain}"
 
@@ -274,13 +274,14 @@ CATALOG: Final[dict[str, Noun]] = {
             "network",
             "mac",
             "addresses",
+            "dns_name",
             "linked_to",
             "portgroup",
             "acls",
             "qos",
             "source",
         ),
-        optional=("addresses", "portgroup", "acls", "qos"),
+        optional=("addresses", "dns_name", "portgroup", "acls", "qos"),
         cells={"acls": lambda nic: ", ".join(nic.acls) + (" (audit mode)" if nic.audit else "")},
         names=_interface_names,
         related={
