@@ -16,6 +16,13 @@ SECONDS = {Unit.named(name): value for name, value in read_durations(ROOT / "tes
 WEEKS = (0, 1)
 
 
+@pytest.mark.parametrize("week", WEEKS)
+def test_the_recorded_tier_fits_its_budget_on_two_cores(week):
+    units = TIER.select(SECONDS, affected=(), week=week)
+    minutes = scheduled_seconds(units, SECONDS.__getitem__, cores=2) / 60
+    assert minutes <= TIER.budget_minutes, "make tests faster, or move repetitions to --soak"
+
+
 @pytest.mark.parametrize(
     ("folder", "name", "tier", "alone", "at_once"),
     [
