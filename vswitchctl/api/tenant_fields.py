@@ -75,7 +75,7 @@ VISIBLE: Final[dict[type, str]] = {
     ),
     objects.InterfaceView: (
         "node kind domain tenant network host linked_to mac addresses portgroup port_security acls audit qos "
-        "status"
+        "dns_name dns_servers dns_search status"
     ),
     objects.NatView: (
         "kind address through_host protocol port target interface inside state check affinity health reason"
