@@ -146,15 +146,18 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore, *, may_g
     environment = _read_environment(pid)
     settings = settings.completed(environment)
     check_can_replace(pid, settings, _log_file(settings))
-    former = Settings().completed(environment)
     report("daemon")
     end_process(pid)
     try:
         _start_daemon(settings)
     except UserError as error:
-        if not may_go_back or former.environment() == settings.environment():
+        if not may_go_back:
             raise
-        os.environ.pop(f"{PREFIX}HOST", None)  # The former settings may have left the name open.
+        for name in Settings.model_fields:  # These variables would override the former settings again.
+            os.environ.pop(PREFIX + name.upper(), None)
+        former = Settings().completed(environment)
+        if former.environment() == settings.environment():
+            raise
         _start_daemon(former)
         raise UserError(f"{error.message}. It runs with its former settings again", error.remedy) from error
     tell("Restarted the daemon.")
