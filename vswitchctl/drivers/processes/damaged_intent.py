@@ -77,7 +77,7 @@ def _name_subjects(kept: Sequence[dict[str, Any]], lost: Sequence[dict[str, Any]
             for uuid, row in transaction.get(table, {}).items():
                 if row and "name" in row:
                     names[uuid] = row["name"]
-        changed = set()
+        changed = set[str]()
         for transaction in lost:
             changed.update(names[uuid] for uuid in transaction.get(table, {}) if uuid in names)
         subjects += [f"{noun} '{name}'" for name in sorted(changed)[:MAX_NAMES]]
@@ -88,7 +88,7 @@ def _transactions(records: Sequence[Record]) -> Iterator[dict[str, Any]]:
     for record in records:
         content = record.decode()
         if record.header.startswith(CLUSTER_HEADER):
-            _schema, content = content.get("data") or content.get("prev_data") or (None, None)
+            _schema, content = content.get("data") or content.get("prev_data") or (None, {})
         if content:
             yield content
 
