@@ -145,6 +145,9 @@ def test_no_route_shows_a_tenant_what_belongs_to_another(fresh_stack: Stack, tmp
         with fresh_stack.http() as root:
             assert secrets & find_words(root.get("/interfaces").text)
         with viewer_client(fresh_stack, address, "--tenant", f"{NAME}/{tenant}") as http:
+            for hidden in sorted(filter(address_of, secrets - peers)):
+                if http.get("/connections", params={"address": hidden}).raise_for_status().json():
+                    problems.append(f"{tenant} can guess {hidden} with the filter of the connections")
             for call in calls:
                 if call.path == "/api/v1/trace":
                     requests = generate_traces(site, tenant, random)
