@@ -117,7 +117,7 @@ def _check_path(name: str, value: str, place: str) -> str:
             f"{place}: {name} begins with a variable, but variables are not expanded in this file",
             "write the whole path, beginning with /",
         )
-    depends_on = "the user who runs a command" if text.startswith("~") else "the current directory"
+    depends_on = "the user of each command" if text.startswith("~") else "the current directory"
     raise UserError(
         f"{place}: the path {text} of {name} depends on {depends_on}",
         f"write the whole path, as in: {name} = {_make_absolute(name, value)}",
@@ -127,11 +127,12 @@ def _check_path(name: str, value: str, place: str) -> str:
 def load(environment: MutableMapping[str, str]) -> None:
     """Copy the settings of the file into the environment, without overwriting existing variables.
 
-    Relative paths in the variables become absolute, because child processes run in other directories.
+    The host's paths in the variables become absolute, because child processes run in other directories.
     """
     for variable, value in list(environment.items()):
-        if variable.startswith(PREFIX):
-            environment[variable] = _make_absolute(variable.removeprefix(PREFIX).lower(), value)
+        name = variable.removeprefix(PREFIX).lower()
+        if variable.startswith(PREFIX) and name not in _USER_PATHS:
+            environment[variable] = _make_absolute(name, value)
     for name, value in read().items():
         environment.setdefault(f"{PREFIX}{name.upper()}", value)
 

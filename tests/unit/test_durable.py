@@ -23,7 +23,7 @@ MAY_BE_LOST = {
     "The daemon writes the file again at its start": "drivers/libvirt/lease_file.py",
     "The files are temporary, or surplus backups": """
         cluster/backups/backup.py cluster/backups/daily.py topology/formats/mininet_import/*
-        web_ui/bundle.py""",
+        drivers/namespace_exec.py web_ui/bundle.py""",
     "They only test whether a write would succeed": "daemon/start_checks.py runtime/disk_faults.py",
     "The output is a stream": "cli/capture.py cli/commands.py cli/main.py",
 }

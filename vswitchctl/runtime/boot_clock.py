@@ -1,4 +1,4 @@
-"""A clock that nobody can set, and that all processes of a host share until its next boot."""
+"""A clock that cannot be set, and that all processes of a host share until its next boot."""
 
 from __future__ import annotations
 

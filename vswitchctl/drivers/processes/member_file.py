@@ -82,7 +82,7 @@ def suggest_log_repair(member: Path) -> str:
 
 
 def suggest_repair_without_members(member: Path) -> str:
-    """Return the remedy for a Raft log that does not tell whether the cluster has other members."""
+    """Return the remedy for a Raft log from which the other members cannot be read."""
     return (
         f"if the cluster has other members, copy the database from them with '{_REJOIN} ADDRESS MEMBER'. "
         f"Otherwise, {_suggest_restore(member)}"
