@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 
 from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
@@ -17,6 +17,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import Compile
+from vswitchctl.runtime.differences import without_keys
 
 _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an installed app. Nothing was changed"
 
@@ -36,8 +37,9 @@ def compile_candidate(
     name = candidate.topology.name
     desired = compile_host(intent, ovs, netlink)
     if desired.pending:
-        ovs = replace(ovs, ofports={**ovs.ofports, **dict(_predict_port_numbers(desired, ovs.ofports))})
-        desired = compile_host(intent, ovs, netlink)
+        predicted = dict(_predict_port_numbers(desired, ovs))
+        ovs = replace(ovs, ofports={**ovs.ofports, **predicted})
+        desired = _without_waiting_ports(compile_host(intent, ovs, netlink), ovs)
     if name in desired.faults:
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
     broken = desired.faults.keys() - loop.snapshot().last_pass.desired.faults.keys()
@@ -56,17 +58,25 @@ def compile_candidate(
     return desired
 
 
-def _predict_port_numbers(
-    desired: DesiredState, known: Mapping[PortKey, int]
-) -> Iterator[tuple[PortKey, int]]:
+def _without_waiting_ports(desired: DesiredState, ovs: ObservedOvs) -> DesiredState:
+    """Leave out the remarks on ports without a number, because a plan names their missing devices."""
+    waiting = {port.owner for key, port in desired.ovs.ports.items() if key not in ovs.ofports}
+    return replace(desired, pending=without_keys(desired.pending, waiting)) if waiting else desired
+
+
+def _predict_port_numbers(desired: DesiredState, ovs: ObservedOvs) -> Iterator[tuple[PortKey, int]]:
     """Predict the OpenFlow port numbers that new ports will get.
 
-    The prediction lets a preview of a change show the same flows that will later be installed.
+    The prediction lets a preview of a change show the same flows that will later be installed. A port that
+    already waits for a device gets no number, unless it is a device that vswitchctl creates.
     """
-    numbering = OfportAllocator(known)
-    return (
-        (key, numbering.give(key, port.owner)) for key, port in desired.ovs.ports.items() if key not in known
-    )
+    numbering = OfportAllocator(ovs.ofports)
+    created = {end.name for veth in desired.netlink.veths.values() for end in (veth.a, veth.b)}
+    for key, port in desired.ovs.ports.items():
+        devices = port.devices(key.name)
+        keeps_waiting = key in ovs.owned.ports and devices and created.isdisjoint(devices)
+        if key not in ovs.ofports and not keeps_waiting:
+            yield key, numbering.give(key, port.owner)
 
 
 def filter_topology_flows(desired: DesiredState, topology: str) -> DesiredState:
