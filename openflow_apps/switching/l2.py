@@ -5,15 +5,14 @@ The app fills tables classify, l2_lookup, flood and output. A frame that matches
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.switching.ports import bond_flows, port_flows, underlay_flows
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
-    SERVICE,
     KnownMac,
     NextHop,
     SentOn,
@@ -30,7 +29,7 @@ from vswitchctl.pipeline.actions import (
 )
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.encode import Match, MatchValue, Template, TemplateSet, Var, flow
+from vswitchctl.pipeline.encode import MatchValue, Template, TemplateSet, Var, flow
 from vswitchctl.pipeline.fields import (
     ETH_DST,
     GROUP_BIT,
@@ -61,12 +60,11 @@ from vswitchctl.runtime.memo import function_cache
 # The base flow priorities for MAC address lookup and flooding.
 # - `MIGRATING` is for a VM that is arriving, and `SHARED` for an address with several equal paths.
 # - `KNOWN` is for MAC addresses that the topology declares.
-# - `FLOODED` is for broadcast and multicast, and `NARROWLY_FLOODED` for frames that skip some ports.
+# - `FLOODED` is for broadcast and multicast.
 # - `UNKNOWN` is for unknown unicast.
 MIGRATING = 102
 SHARED = 101
 KNOWN = 100
-NARROWLY_FLOODED = 94
 FLOODED = 90
 UNKNOWN = 10
 DEFAULT = 0
@@ -217,34 +215,16 @@ def _copy_layout(next_table: Table) -> tuple[Layout, frozenset[str]]:
 def _network_flows(network: SwitchNetwork, flood_ports: _FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
-    yield from _flooding(network, flood_ports, {})
-
-
-def narrow_flood_part(
-    name: str, network: SwitchNetwork, ports: Sequence[SwitchPort], receivers: Set[int], frames: Match
-) -> Part:
-    """Return the part that floods the matching `frames` only to those ports that are among `receivers`."""
-
-    def narrow(numbers: tuple[int, ...]) -> tuple[int, ...]:
-        return tuple(filter(receivers.__contains__, numbers))
-
-    split = tuple((mesh, narrow(numbers)) for mesh, numbers in network.split if mesh != SERVICE)
-    narrowed = replace(network, flood=narrow(network.flood), split=split)
-    flood_ports = _collect_flood_ports([port for port in ports if port.ofport in narrowed.flood])
-    return Part((name, network.tag), (narrowed, flood_ports, frames), _flooding)
-
-
-def _flooding(network: SwitchNetwork, flood_ports: _FloodPorts, frames: Match) -> Iterator[Flow]:
-    yield from _flood_flows(network, network.flood, flood_ports, _ANY_ORIGIN, frames)
+    yield from _flood_flows(network, network.flood, flood_ports, mesh=_ANY_ORIGIN)
     # Frames from a tunnel mesh are flooded to a shorter list of ports.
     for mesh, ports in network.split:
-        yield from _flood_flows(network, ports, flood_ports, mesh, frames)
+        yield from _flood_flows(network, ports, flood_ports, mesh)
 
 
 def _flood_flows(
-    network: SwitchNetwork, receivers: tuple[int, ...], flood_ports: _FloodPorts, mesh: int, frames: Match
+    network: SwitchNetwork, receivers: tuple[int, ...], flood_ports: _FloodPorts, mesh: int
 ) -> Iterator[Flow]:
-    """Yield the flows that flood a network's frames, or only the matching `frames`, to `receivers`.
+    """Yield the flows that flood a network's frames to the ports in `receivers`.
 
     Unless `mesh` is `_ANY_ORIGIN`, match only frames from the tunnel mesh with that ID. To avoid duplicates,
     `receivers` must then exclude the tunnels of that mesh (split horizon).
@@ -253,8 +233,8 @@ def _flood_flows(
     """
     from_mesh = mesh != _ANY_ORIGIN
     starts = list(range(0, len(receivers), MAX_PORTS_PER_FLOW))
-    if (from_mesh or frames) and not receivers:
-        # These frames need a flow even without ports, because they would otherwise match the general flow.
+    if from_mesh and not receivers:
+        # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
         starts = [0]
     for batch, start in enumerate(starts):
         ports = receivers[start : start + MAX_PORTS_PER_FLOW]
@@ -268,9 +248,9 @@ def _flood_flows(
         if batch < len(starts) - 1:
             # Continue with the flow for the next batch.
             actions += [load(OUT_PORT, 0), load(FLOOD_PART, batch + 1), resubmit(FLOOD)]
-        match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0, **frames}
+        match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
         # The more specific flow wins: a later batch overrides the first, and a mesh overrides both.
-        priority = NARROWLY_FLOODED if frames else FLOODED
+        priority = FLOODED
         if from_mesh:
             match[MESH] = mesh
             priority += 2

@@ -121,9 +121,9 @@ NEXT_HOP_MAC = Bits(REG[2], offset=2, width=2, name="next_hop_mac")
 """Whether the next hop's MAC address is unknown (0), stale (1) or recently learned (2)."""
 
 ARP_LEARNED = Bits(REG[2], offset=4, width=1, name="arp_learned")
-"""This bit is set after the switch has learned the sender's address from ARP or neighbour discovery.
+"""This bit is set after the switch has learned the sender's address from an ARP packet.
 
-Such a packet passes through the learning table twice. The bit makes the second pass skip the learning.
+An ARP packet passes through the `gateway` table twice. The bit makes the second pass skip the learning.
 """
 
 FIRST_PATH = Bits(REG[2], offset=5, width=1, name="first_path")

@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.walk import NO_STEP, Unanswered, Walk
+from vswitchctl.diagnostics.tracing.walk import NO_STEP, Walk
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
@@ -105,7 +105,7 @@ class Judge(FlowOrigins):
         if walk.unfollowed:
             sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
             return Decision("unknown", sentence, min(walk.unfollowed))
-        return _judge_unanswered(walk.unanswered, goal) or self._explain_miss(walk, packet, source, to, goal)
+        return self._explain_miss(walk, packet, source, to, goal)
 
     def _explain_miss(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination
@@ -250,19 +250,6 @@ def answers_echo(step: TraceStep) -> bool:
 
 def _is_echo_reply(walk: Walk, last: int) -> bool:
     return any(answers_echo(walk.steps[number]) for number in walk.way_to(last))
-
-
-def _judge_unanswered(unanswered: Unanswered | None, goal: Destination) -> Decision | None:
-    """Leave the verdict open if real traffic may make the router find the receiver."""
-    if unanswered is None or not unanswered.ends:
-        return None
-    if goal.end and unanswered.ends.isdisjoint(goal.wanted):
-        return None
-    sentence = (
-        f"the gateway has not yet learned which endpoint has the address {unanswered.address}, and will ask "
-        "when real traffic is sent to that address"
-    )
-    return Decision("unknown", sentence, unanswered.step)
 
 
 def is_foreign(step: TraceStep) -> bool:

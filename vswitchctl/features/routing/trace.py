@@ -144,7 +144,7 @@ def _explain_unknown_neighbour(drop: Drop) -> Decision:
 
 
 def _explain_unresolved(drop: Drop) -> Decision:
-    """Explain the drop of a packet whose destination or next hop the router has not resolved."""
+    """Explain the drop of a packet whose destination or next hop is an unresolved virtual IP."""
     origins = drop.origins
     walk = drop.walk
     last = drop.last

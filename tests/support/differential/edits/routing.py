@@ -30,21 +30,11 @@ def _toggle_route(router: Document, route: Document) -> None:
         router["routes"].append(route)
 
 
-def _choose_target(draft: Draft, router: Document) -> str:
-    """Return the name of an endpoint, or a virtual IP that it may use from now on."""
-    name, interface = draft.choose_interface(router["networks"])
-    if draft.random.random() < 0.85:
-        return name
-    virtual_ip: str = interface["ip"][0].rpartition(".")[0] + ".100"
-    interface["allowed"] = [{"ip": virtual_ip}]
-    return virtual_ip
-
-
 def change_floating_ip(draft: Draft) -> None:
     number, router = draft.choose_router()
     address = _choose_outer_address(draft, number, router)
     if router["floating"].pop(address, None) is None or draft.random.random() < 0.5:
-        router["floating"][address] = _choose_target(draft, router)
+        router["floating"][address] = draft.choose_interface(router["networks"])[0]
 
 
 def add_forward(draft: Draft) -> None:
@@ -52,7 +42,7 @@ def add_forward(draft: Draft) -> None:
     random = draft.random
     number, router = draft.choose_router()
     inner_port = random.choice(("", ":21", ":23"))
-    targets = {_choose_target(draft, router) for _ in range(random.choice((1, 1, 2)))}
+    targets = {draft.choose_interface(router["networks"])[0] for _ in range(random.choice((1, 1, 2)))}
     forward = {
         "port": random.choice(PORT_RANGES),
         "protocol": "udp" if draft.protocol == "udp" else "tcp",
@@ -123,7 +113,7 @@ def add_office(draft: Draft) -> None:
         _, router = draft.choose_router()
         draft.add_routed_network(router, "office", router["tenant"], ["192.168.8.0/24"])
         draft.add_endpoint("pc", "office", 11, draft.choose_bridge())
-        if draft.random.random() < 0.6:  # Otherwise, the file does not mention the system on the LAN.
+        if draft.random.random() < 0.6:  # A router answers an undeclared system only if it is a next hop.
             router["routes"].append(dict(_BRANCH_ROUTE))
     if nodes.pop("up-office", None) is None:
         draft.add_uplink("office", draft.choose_bridge())
