@@ -71,7 +71,7 @@ def list_values(site: TenantSite, tenant: str) -> dict[str, list[Any]]:
 def generate_reads(call: Call, site: TenantSite, tenant: str, random: Random) -> Iterator[Request]:
     """Yield requests that name own objects, and then foreign ones."""
     other = random.choice([name for name in TENANTS if name != tenant])
-    section = call.path.removesuffix("/{name}").rpartition("/")[2]
+    section = call.path.partition("/{name}")[0].rpartition("/")[2]
     parameters = sorted(call.inputs.parameters)
     for named in (tenant, other):
         values = list_values(site, named)

@@ -74,8 +74,8 @@ def test_doctor_sorts_the_checks_of_features_among_its_own_without_a_daemon() ->
     modules = [function.__module__ for check in monitor._host_checks for function in functions_of(check)]
     areas = [module.removesuffix(".health").rpartition(".")[2] for module in modules]
     assert " ".join(areas) == (
-        "processes cluster_address switch database backups files certificates kernel mtu qos addresses "
-        "foreign libvirt subnets dhcp protections"
+        "processes cluster_address switch state_disk ftp_helpers database backups files certificates kernel "
+        "mtu qos addresses foreign libvirt subnets dhcp protections"
     )
     assert [check.kinds for check in monitor._part_checks] == [("bond",), ("tunnel",), ("dhcp",)]
 
