@@ -80,8 +80,9 @@ def test_a_restarted_daemon_touches_no_flow_and_loses_no_packet(stack: Stack) ->
     ages = durations(stack)
     ping = subprocess.Popen(
         ["ip", "netns", "exec", "red-web1", "ping", "-i", "0.01", "-c", "600", "-W", "1", "10.1.0.13"],
-        stdout=subprocess.PIPE, text=True,
-    )  # fmt: skip
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     stack.kill_daemon()
     stack.cli("up")
     until(lambda: stack.in_sync("two-tenants"), "in sync")

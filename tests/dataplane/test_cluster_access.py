@@ -180,9 +180,12 @@ def test_bad_certificates_are_refused_and_it_is_said_why(site: Site, tmp_path: P
             host.read()
         assert caught.value.remedy == CERTIFICATE_REMEDY, "there is nothing to start"
         asking = Settings(
-            run_dir=tmp_path / "r", state_dir=tmp_path / "s", host="hv9", pki_dir=pki,
+            run_dir=tmp_path / "r",
+            state_dir=tmp_path / "s",
+            host="hv9",
+            pki_dir=pki,
             intent_remote=first.gate,
-        )  # fmt: skip
+        )
         facts = database_facts(asking)
         assert why in facts.unknown and facts.remedy == CERTIFICATE_REMEDY
 

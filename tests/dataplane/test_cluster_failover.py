@@ -155,9 +155,12 @@ def test_a_host_without_a_member_goes_where_one_is_alive(tmp_path: Path) -> None
             for _ in range(4)
         ]
         here = Settings(
-            run_dir=tmp_path / "r", state_dir=tmp_path / "s", host="hv9", pki_dir=pki,
+            run_dir=tmp_path / "r",
+            state_dir=tmp_path / "s",
+            host="hv9",
+            pki_dir=pki,
             intent_remote=site.gates,
-        )  # fmt: skip
+        )
         operator.write(lans("l"), {})
         for victim in site.members[1:]:
             victim.kill()

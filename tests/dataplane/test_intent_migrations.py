@@ -34,8 +34,10 @@ def test_both_hosts_tell_of_a_hand_over_that_both_saw(connect: Open) -> None:
     waiting.join()
     assert found[0] is not None
     assert [(one.step, one.at_ms, one.clock) for one in found[0].steps] == [
-        (Step.STOOD_STILL, 498, "hv1"), (Step.HANDED_OVER, 500, "hv2"), (Step.SOURCE_CLEARED, 1400, "hv1"),
-    ]  # fmt: skip
+        (Step.STOOD_STILL, 498, "hv1"),
+        (Step.HANDED_OVER, 500, "hv2"),
+        (Step.SOURCE_CLEARED, 1400, "hv1"),
+    ]
     assert target.kept_migrations() == ((record("a", handover=name),), ()), "it keeps its own part alone"
 
 

@@ -41,8 +41,10 @@ def test_what_is_declared_is_there_as_the_witness_sees_it(host: Host, web: str) 
     assert lo["ifalias"] == f"vswitchctl:{host.topology}/nodes/{web}" and "UP" in lo["flags"]
     assert host.addresses(web) == {"10.1.0.11/24", "2001:db8::11/64"}
     assert host.routes(web) == {
-        ("10.8.0.0/16", "10.1.0.1"), ("default", "10.1.0.1"), ("default", "2001:db8::1"),
-    }  # fmt: skip
+        ("10.8.0.0/16", "10.1.0.1"),
+        ("default", "10.1.0.1"),
+        ("default", "2001:db8::1"),
+    }
     assert "tx-checksumming: off" in run("ip", "netns", "exec", web, "ethtool", "-k", "eth0")
     # The root end carries other people's frames: no address of its own. Marks name their maker.
     assert host.addresses_of_any_scope("web") == set()

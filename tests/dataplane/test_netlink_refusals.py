@@ -68,9 +68,24 @@ def test_a_pair_of_theirs_with_the_same_numbers_is_not_taken_for_ours(host: Host
     (key,) = host.wanted.veths
     run("ip", "-n", web, "link", "set", "eth0", "netns", theirs)
     run(
-        "ip", "-n", web, "link", "add", "eth0", "index", str(inner), "type", "veth",
-        "peer", "name", "x", "index", str(outer), "netns", far,
-    )  # fmt: skip
+        "ip",
+        "-n",
+        web,
+        "link",
+        "add",
+        "eth0",
+        "index",
+        str(inner),
+        "type",
+        "veth",
+        "peer",
+        "name",
+        "x",
+        "index",
+        str(outer),
+        "netns",
+        far,
+    )
     assert host.links(web)["eth0"]["link_index"] == outer
     said = host.refusals()
     assert "'eth0'" in said[key] and "not managed by vswitchctl" in said[key]
@@ -251,8 +266,10 @@ def test_killed_at_any_moment_the_next_run_makes_it_whole(host: Host) -> None:
     for attempt in range(25):
         process = subprocess.Popen(
             [sys.executable, "-c", CRASH, host.host.name, host.topology, ",".join(names)],
-            env=env, stdout=subprocess.PIPE, text=True,
-        )  # fmt: skip
+            env=env,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         assert process.stdout is not None and process.stdout.readline() == "ready\n"
         time.sleep(0.0007 * attempt**1.3)  # some moment: there is no event for "in the middle"
         process.send_signal(signal.SIGKILL)

@@ -54,8 +54,10 @@ def test_a_port_has_its_queues_and_the_mark_of_each_sender(
 ) -> None:
     assert driver.read().owned.ports[KEY] == SHAPED
     assert [text.split(" prio 0 ")[1] for text in classes(host_ns)] == [
-        "rate 12Kbit ceil 20Mbit", "rate 15Mbit ceil 20Mbit", "rate 2Mbit ceil 20Mbit",
-    ]  # fmt: skip
+        "rate 12Kbit ceil 20Mbit",
+        "rate 15Mbit ceil 20Mbit",
+        "rate 2Mbit ceil 20Mbit",
+    ]
     marks = ovs.vsctl("--columns=external_ids", "--no-headings", "--format=csv", "list", "Queue")
     assert {"t/interfaces/gold:eth0", "t/interfaces/tin:eth0"} == set(re.findall(r"t/[\w/:]+", marks))
 

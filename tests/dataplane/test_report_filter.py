@@ -136,9 +136,13 @@ links: [{ends: [br-8, fabric]}, {ends: [br-9, fabric]}]
 
 def nic(number: int) -> JoiningNic:
     return JoiningNic(
-        topology="quota", network="web", portgroup="", domain=f"00000000-0000-4000-8000-{number:012d}",
-        name=f"vm{number}", mac=f"52:54:00:00:00:{number:02x}",
-    )  # fmt: skip
+        topology="quota",
+        network="web",
+        portgroup="",
+        domain=f"00000000-0000-4000-8000-{number:012d}",
+        name=f"vm{number}",
+        mac=f"52:54:00:00:00:{number:02x}",
+    )
 
 
 def test_a_host_leaves_a_quarter_of_the_addresses_to_the_others(site, tmp_path) -> None:

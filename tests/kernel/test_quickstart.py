@@ -13,7 +13,11 @@ def test_quickstart_shows_what_is_expected(stack: Stack) -> None:
     """With the daemon that runs already, as when it is run again."""
     done = subprocess.run(
         [str(ROOT / "scripts/quickstart")],
-        env=stack.env, capture_output=True, text=True, timeout=scaled(240), check=False,
-    )  # fmt: skip
+        env=stack.env,
+        capture_output=True,
+        text=True,
+        timeout=scaled(240),
+        check=False,
+    )
     assert done.returncode == 0, done.stdout + done.stderr + stack.log()
     assert "All 5 checks passed." in done.stdout

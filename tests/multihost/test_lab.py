@@ -140,8 +140,11 @@ def test_a_trace_of_a_routed_packet_depends_on_its_length(healed: Lab, tmp_path:
     routed = yaml.safe_load(healed.file.read_text())
     routed["networks"]["red-lan"]["gateway"] = "10.30.1.254"
     routed["networks"]["san"] = {
-        "tenant": "red", "mtu": 9000, "subnets": ["10.30.2.0/24"], "gateway": "10.30.2.254"
-    }  # fmt: skip
+        "tenant": "red",
+        "mtu": 9000,
+        "subnets": ["10.30.2.0/24"],
+        "gateway": "10.30.2.254",
+    }
     routed["routers"] = {"red": {"tenant": "red", "networks": ["red-lan", "san"]}}
     interfaces = {"eth0": {"network": "san", "ip": "10.30.2.11/24"}}
     routed["nodes"]["store"] = {"kind": "namespace", "tenant": "red", "interfaces": interfaces}

@@ -114,9 +114,14 @@ def test_what_happens_is_told_as_it_happens(told: tuple[Stack, Path]) -> None:
     stack, file = told
     with following(stack) as found:
         begun, *_, ended = next_of(
-            found, "operation.begun", "operation.step", "port.plugged", "link.made", "topology.applied",
+            found,
+            "operation.begun",
+            "operation.step",
+            "port.plugged",
+            "link.made",
+            "topology.applied",
             "operation.ended",
-        )  # fmt: skip
+        )
         assert begun["fields"]["operation"] == ended["fields"]["operation"]
         assert ended["topology"] == "web-told"
 

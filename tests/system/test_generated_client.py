@@ -52,8 +52,12 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
             *(GENERATOR, "-m", "openapi_python_client", "generate", "--meta", "none"),
             *("--path", "openapi.json", "--config", "config.json", "--output-path", "made_client"),
         ],
-        cwd=directory, capture_output=True, text=True, timeout=120, check=False,
-    )  # fmt: skip
+        cwd=directory,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     said = done.stdout + done.stderr
     assert done.returncode == 0, said
     warnings = [line for line in said.splitlines() if line.startswith(("WARNING", "ERROR", "Unable"))]

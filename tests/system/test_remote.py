@@ -45,8 +45,13 @@ class Machine:
         script = script.replace(WRITTEN, self._address).replace("192.0.2.10", self._address.partition(":")[0])
         done = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", script],
-            env=self.env, cwd=self.directory, capture_output=True, text=True, timeout=120, check=False,
-        )  # fmt: skip
+            env=self.env,
+            cwd=self.directory,
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
         assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
         return done.stdout
 

@@ -128,15 +128,11 @@ def poison(me: Host, other: Host) -> dict[str, bytes]:
         "gratuitous ARP": frames.arp(me.mac, op=2, sha=me.mac, spa=other.ip, tpa=other.ip),
         "ARP for another MAC": frames.arp(me.mac, op=2, sha=other.mac, spa=me.ip, tpa=VICTIM.ip),
         "advertisement": frames.icmpv6(*to, me.ip6, VICTIM.ip6, NA, neighbour(other.ip6, own)),
-        "unsolicited advertisement": frames.icmpv6(
-            *all_nodes, NA, neighbour(other.ip6, own, flags=1 << 29)
-        ),
+        "unsolicited advertisement": frames.icmpv6(*all_nodes, NA, neighbour(other.ip6, own, flags=1 << 29)),
         "advertisement of another MAC": frames.icmpv6(
             *to, me.ip6, VICTIM.ip6, NA, neighbour(me.ip6, (TARGET_OPTION, STRANGER.mac))
         ),
-        "advertisement with code": frames.icmpv6(
-            *to, me.ip6, VICTIM.ip6, NA, neighbour(me.ip6, own), code=1
-        ),
+        "advertisement with code": frames.icmpv6(*to, me.ip6, VICTIM.ip6, NA, neighbour(me.ip6, own), code=1),
         "solicitation of another MAC": frames.icmpv6(
             *to, me.ip6, VICTIM.ip6, NS, neighbour(VICTIM.ip6, (SOURCE_OPTION, STRANGER.mac))
         ),
@@ -144,10 +140,13 @@ def poison(me: Host, other: Host) -> dict[str, bytes]:
             *to, other.ip6, VICTIM.ip6, NS, neighbour(VICTIM.ip6, (SOURCE_OPTION, me.mac))
         ),
         "solicitation with two options": frames.icmpv6(
-            *to, me.ip6, VICTIM.ip6, NS,
+            *to,
+            me.ip6,
+            VICTIM.ip6,
+            NS,
             neighbour(VICTIM.ip6, (SOURCE_OPTION, STRANGER.mac), (SOURCE_OPTION, me.mac)),
         ),
-    }  # fmt: skip
+    }
 
 
 def pose(me: Host, other: Host) -> dict[str, bytes]:
@@ -219,7 +218,7 @@ def honest(me: Host) -> dict[str, bytes]:
         ),
         "MLD report without an address": frames.icmpv6(*everyone, "::", "ff02::16", MLD2, MLD2_REPORT),
         "router solicitation": frames.icmpv6(*everyone, link_local, "ff02::2", RS, bytes(4)),
-    }  # fmt: skip
+    }
 
 
 @pytest.mark.ci
@@ -264,10 +263,8 @@ def test_servers_routers_and_allowed_pairs(edge: Stack) -> None:
         "a subnet behind it": frames.ipv4(
             SERVER.mac, VICTIM.mac, "10.8.0.5", VICTIM.ip, 17, frames.udp(9, 9)
         ),
-        "one of IPv6": frames.ipv6(
-            SERVER.mac, VICTIM.mac, "2001:db8:8::5", VICTIM.ip6, 17, frames.udp(9, 9)
-        ),
-    }  # fmt: skip
+        "one of IPv6": frames.ipv6(SERVER.mac, VICTIM.mac, "2001:db8:8::5", VICTIM.ip6, 17, frames.udp(9, 9)),
+    }
     assert delivered(SERVER, allowed) == set(allowed)
     refused = {
         "the pair's MAC with its own address": frames.ipv4(

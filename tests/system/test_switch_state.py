@@ -176,9 +176,22 @@ def test_meters_count_what_they_drop_and_queues_of_others_are_shown(stack: Stack
     }
     port = stack.json("macs", "--bridge", "br-fast")[0]["device"]
     stack.vsctl(
-        "set", "Port", port, "qos=@q", "--", "--id=@q", "create", "QoS", "type=linux-htb", "queues:3=@three",
-        "--", "--id=@three", "create", "Queue", "other_config:max-rate=1000000",
-    )  # fmt: skip
+        "set",
+        "Port",
+        port,
+        "qos=@q",
+        "--",
+        "--id=@q",
+        "create",
+        "QoS",
+        "type=linux-htb",
+        "queues:3=@three",
+        "--",
+        "--id=@three",
+        "create",
+        "Queue",
+        "other_config:max-rate=1000000",
+    )
 
     def queues() -> list[Any]:
         return [one for one in stack.json("meters", "--queues") if one["port"] == port and one["foreign"]]

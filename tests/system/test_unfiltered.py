@@ -94,8 +94,10 @@ def test_leases_and_groups_are_no_matter_of_acls(needs: Stack) -> None:
     asked = {**exchanged(GUEST, SERVER, 68, 67), **exchanged(GUEST, SERVER, 546, 547), **igmp}
     other = exchanged(GUEST, SERVER, 5000, 67)
     assert delivered(GUEST, {**asked, **other}, SERVER) == {
-        "68 to 67", "546 to 547 by IPv6", "IGMP",
-    }, "DHCP, DHCPv6 and IGMP, and nothing else from or to their ports"  # fmt: skip
+        "68 to 67",
+        "546 to 547 by IPv6",
+        "IGMP",
+    }, "DHCP, DHCPv6 and IGMP, and nothing else from or to their ports"
     query = {"IGMP": frames.ipv4(SERVER.mac, "01:00:5e:00:00:01", SERVER.ip, "224.0.0.1", 2, IGMP_REPORT)}
     told = {**exchanged(SERVER, GUEST, 67, 68), **exchanged(SERVER, GUEST, 547, 546), **query}
     other = exchanged(SERVER, GUEST, 67, 5000)
@@ -203,8 +205,11 @@ def test_the_second_connection_of_a_transfer_belongs_to_the_first(
         assert serving.stdout is not None and serving.stdout.readline() == "ready\n"
         done = subprocess.run(
             ["ip", "netns", "exec", "nd-guest", sys.executable, "-c", client],
-            capture_output=True, text=True, timeout=60, check=False,
-        )  # fmt: skip
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
     assert done.stdout == answer, done.stderr
     unasked = frames.ipv4(SERVER.mac, GUEST.mac, SERVER.ip, GUEST.ip, 17, frames.udp(3000, 4000))
     assert not delivered(SERVER, {"unasked": unasked}, GUEST)

@@ -165,8 +165,9 @@ def test_odd_domains_get_a_clear_status(host: Hypervisor, stack: HypervisorStack
     )
     until(lambda: status(stack, 4) == "in-sync", "another domain's MAC does not matter")
     assert stack.entity("t", f"interfaces/vm3:{mac(3)}") == (
-        "pending", f"VM 'vm3' has more than one NIC with MAC address {mac(3)}",
-    )  # fmt: skip
+        "pending",
+        f"VM 'vm3' has more than one NIC with MAC address {mac(3)}",
+    )
     assert taps(stack) == {host.tap("vm1", mac(1)), host.tap("vm1", mac(2)), host.tap("vm4", mac(4))}
     for domain in ("vm1", "vm3", "vm4", "vm5"):
         host.virsh("destroy", domain)

@@ -89,9 +89,14 @@ def follow(page: str, directory: Path) -> subprocess.CompletedProcess[str]:
     script.write_text(build_script(page, directory))
     return subprocess.run(
         [ROOT / "scripts/isolated", "bash", script],
-        cwd=ROOT, env=environment, stdin=subprocess.DEVNULL,
-        capture_output=True, text=True, timeout=TUTORIAL_TIMEOUT, check=False,
-    )  # fmt: skip
+        cwd=ROOT,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=TUTORIAL_TIMEOUT,
+        check=False,
+    )
 
 
 def stable_lines(text: str) -> list[str]:

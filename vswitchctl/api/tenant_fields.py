@@ -17,7 +17,7 @@ from vswitchctl.model.views import (
     trace,
     vms,
     warnings,
-)  # fmt: skip
+)
 from vswitchctl.model.views.common import OnHost, View
 
 V = TypeVar("V", bound=View)

@@ -136,11 +136,18 @@ def print_rules(views: Sequence[AclRuleView], json: bool = False) -> None:
         return
     rows = (
         (
-            f"{view.topology}/{view.acl}", str(view.number), view.direction, view.action, view.words,
-            str(view.packets), str(view.bytes), view.description, view.source or "",
+            f"{view.topology}/{view.acl}",
+            str(view.number),
+            view.direction,
+            view.action,
+            view.words,
+            str(view.packets),
+            str(view.bytes),
+            view.description,
+            view.source or "",
         )
         for view in views
-    )  # fmt: skip
+    )
     print_table(COLUMNS, rows)
 
 

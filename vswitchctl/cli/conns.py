@@ -84,9 +84,15 @@ def conns(
     from vswitchctl.model.views.connections import ConnectionView, FlushView
 
     query = {
-        "interface": interface, "topology": topology, "tenant": tenant, "network": network,
-        "protocol": protocol, "address": address, "port": port, "state": state,
-    }  # fmt: skip
+        "interface": interface,
+        "topology": topology,
+        "tenant": tenant,
+        "network": network,
+        "protocol": protocol,
+        "address": address,
+        "port": port,
+        "state": state,
+    }
     if flush and host is None:
         context.invocation(ctx).host = "."  # Without --host, flush only the local host's entries.
     with context.client(ctx) as client:

@@ -440,6 +440,9 @@ def _format_summary(view: ClusterView) -> str:
 
 def _member_row(member: MemberView) -> tuple[str, ...]:
     return (
-        member.address, member.id, member.role, "yes" if member.reachable else "no",
+        member.address,
+        member.id,
+        member.role,
+        "yes" if member.reachable else "no",
         "this host" if member.here else "",
-    )  # fmt: skip
+    )

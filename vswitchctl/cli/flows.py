@@ -186,11 +186,24 @@ def flows(
     from vswitchctl.model.views.flows import FlowView
 
     query = {
-        "bridge": bridge, "table": table, "topology": topology, "tenant": tenant,
-        "network": network, "port": port, "entity": entity, "acl": acl, "rule": rule, "cookie": cookie,
-        "match": match, "packet": packet, "source": source.value, "sort": sort.value, "limit": limit,
-        "window": window, "fields": fields,
-    }  # fmt: skip
+        "bridge": bridge,
+        "table": table,
+        "topology": topology,
+        "tenant": tenant,
+        "network": network,
+        "port": port,
+        "entity": entity,
+        "acl": acl,
+        "rule": rule,
+        "cookie": cookie,
+        "match": match,
+        "packet": packet,
+        "source": source.value,
+        "sort": sort.value,
+        "limit": limit,
+        "window": window,
+        "fields": fields,
+    }
     if json and form is Form.OFCTL:
         raise UserError("--format ofctl cannot be combined with --json", "omit one of the two options")
     with context.client(ctx) as client:

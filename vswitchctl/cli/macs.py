@@ -45,9 +45,13 @@ def macs(
     from vswitchctl.model.views.connections import MacView
 
     query = {
-        "mac": mac, "topology": topology, "tenant": tenant, "network": network, "bridge": bridge,
+        "mac": mac,
+        "topology": topology,
+        "tenant": tenant,
+        "network": network,
+        "bridge": bridge,
         "kind": None if kind is None else kind.value,
-    }  # fmt: skip
+    }
     with context.client(ctx) as client:
         views = client.list("/macs", MacView, **query)
     if json:
@@ -57,10 +61,15 @@ def macs(
         COLUMNS,
         (
             (
-                view.network, view.mac, view.kind, view.bridge or "(every)", view.port,
-                "" if view.age is None else f"{view.age:.0f} s", " ".join(view.ip),
+                view.network,
+                view.mac,
+                view.kind,
+                view.bridge or "(every)",
+                view.port,
+                "" if view.age is None else f"{view.age:.0f} s",
+                " ".join(view.ip),
             )
             for view in views
         ),
         views,
-    )  # fmt: skip
+    )

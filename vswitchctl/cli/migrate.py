@@ -205,12 +205,22 @@ def migrate(
     from vswitchctl.model.views.vms import MigrationRequest
 
     request = MigrationRequest(
-        to=to, uri=uri, transfer=transfer, tunnelled=tunnelled, tls=tls,
-        post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
-        copy_disks=copy_disks, overwrite_disks=overwrite_disks,
+        to=to,
+        uri=uri,
+        transfer=transfer,
+        tunnelled=tunnelled,
+        tls=tls,
+        post_copy=post_copy,
+        bandwidth=bandwidth,
+        compressed=compressed,
+        copy_disks=copy_disks,
+        overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
-        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
-    )  # fmt: skip
+        auto_converge=auto_converge,
+        time_limit=time_limit,
+        skip_port_check=skip_port_check,
+        force=force,
+    )
     with (
         context.client(ctx, source) as client,
         context.client(ctx, source) as abort_client,
@@ -285,12 +295,20 @@ def evacuate(
     from vswitchctl.model.views.vms import EvacuationRequest
 
     request = EvacuationRequest(
-        parallel=parallel, tunnelled=tunnelled, tls=tls,
-        post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
-        copy_disks=copy_disks, overwrite_disks=overwrite_disks,
+        parallel=parallel,
+        tunnelled=tunnelled,
+        tls=tls,
+        post_copy=post_copy,
+        bandwidth=bandwidth,
+        compressed=compressed,
+        copy_disks=copy_disks,
+        overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
-        auto_converge=auto_converge, time_limit=time_limit, skip_port_check=skip_port_check, force=force,
-    )  # fmt: skip
+        auto_converge=auto_converge,
+        time_limit=time_limit,
+        skip_port_check=skip_port_check,
+        force=force,
+    )
     # The request above leaves `to` unset, because the daemon warns about an empty list.
     if to:
         migration_options = request.way()

@@ -98,9 +98,15 @@ def _migration_row(view: MigrationView) -> Sequence[str]:
     took = "" if view.open else _format_ms(view.took_ms)
     connections = f"{view.connections}, {left_behind} left" if left_behind else str(view.connections)
     return (
-        view.id, _format_start(view), _vm_name(view), view.from_host, view.to_host,
-        _replace_hyphens(view.outcome), took, connections,
-    )  # fmt: skip
+        view.id,
+        _format_start(view),
+        _vm_name(view),
+        view.from_host,
+        view.to_host,
+        _replace_hyphens(view.outcome),
+        took,
+        connections,
+    )
 
 
 def _print_steps(view: MigrationView) -> None:

@@ -253,9 +253,14 @@ def _certificate_json(fact: CertificateFact, remaining_days: int) -> dict[str, o
     if fact.unknown:  # This field holds the reason why the file cannot be read.
         return {"file": str(fact.path), "error": fact.unknown}
     return {
-        "file": str(fact.path), "name": fact.name, "names": list(fact.names), "expires": _expiry_date(fact),
-        "days_left": remaining_days, "of_key": fact.key, "of_ca": fact.ca,
-    }  # fmt: skip
+        "file": str(fact.path),
+        "name": fact.name,
+        "names": list(fact.names),
+        "expires": _expiry_date(fact),
+        "days_left": remaining_days,
+        "of_key": fact.key,
+        "of_ca": fact.ca,
+    }
 
 
 def _expiry_date(fact: CertificateFact) -> datetime:

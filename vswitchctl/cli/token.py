@@ -274,9 +274,13 @@ def _token_row(token: TokenView) -> tuple[str, ...]:
     expires = f"{token.expires:%Y-%m-%d %H:%M}" if token.expires is not None else "never"
     used = f"{token.last_used:%Y-%m-%d %H:%M}" if token.last_used is not None else ""
     return (
-        token.name, token.id, token.role, token.tenant or "all",
-        f"{expires} (expired)" if token.expired else expires, used,
-    )  # fmt: skip
+        token.name,
+        token.id,
+        token.role,
+        token.tenant or "all",
+        f"{expires} (expired)" if token.expired else expires,
+        used,
+    )
 
 
 def parse_lifetime(text: str) -> int:

@@ -201,11 +201,18 @@ def trace(
     if version == 5:
         raise UserError("there is no IP version 5", "use --ip 4 or --ip 6")
     request = TraceRequest(
-        source=source, to=to, protocol=protocol, port=port, source_port=source_port, size=size,
+        source=source,
+        to=to,
+        protocol=protocol,
+        port=port,
+        source_port=source_port,
+        size=size,
         packet=packet,
         version=cast("Literal[4, 6] | None", version),
-        established=established, ct_state=ct_state, connection=connection,
-    )  # fmt: skip
+        established=established,
+        ct_state=ct_state,
+        connection=connection,
+    )
     with context.client(ctx, host) as client:
         view = _trace(client, request)
     if json:

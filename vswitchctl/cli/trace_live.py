@@ -110,7 +110,11 @@ def _build_table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
         table.add_column(column, overflow="fold")
     for view in rows.values():
         table.add_row(
-            str(view.packets), f"{view.packets_per_second:g}", view.entered, view.packet,
-            f"{view.bridge} {view.table}{_on_host(view)}", view.sentence,
-        )  # fmt: skip
+            str(view.packets),
+            f"{view.packets_per_second:g}",
+            view.entered,
+            view.packet,
+            f"{view.bridge} {view.table}{_on_host(view)}",
+            view.sentence,
+        )
     return table

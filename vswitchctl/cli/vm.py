@@ -161,11 +161,16 @@ def networks(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
         return
     rows = (
         (
-            view.name, "yes" if view.active else "no", view.forward, view.bridge, view.kind,
-            ", ".join(view.portgroups), view.topology,
+            view.name,
+            "yes" if view.active else "no",
+            view.forward,
+            view.bridge,
+            view.kind,
+            ", ".join(view.portgroups),
+            view.topology,
         )
         for view in views
-    )  # fmt: skip
+    )
     print_table(NETWORK_COLUMNS, rows)
 
 

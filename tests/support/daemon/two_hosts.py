@@ -84,8 +84,10 @@ def _database(directory: Path) -> Iterator[None]:
     control = {"OVS_RUNDIR": str(directory), "OVS_LOGDIR": str(directory)}
     server = subprocess.Popen(
         ["ovsdb-server", f"--remote=punix:{directory / 'intent.sock'}", str(file)],
-        env={**os.environ, **control}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-    )  # fmt: skip
+        env={**os.environ, **control},
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    )
     try:
         yield
     finally:

@@ -43,9 +43,12 @@ class Authority:
         )
         private = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
         return IssuedCertificate(
-            self._certificate.public_bytes(PEM), certificate.public_bytes(PEM), private, (address,),
+            self._certificate.public_bytes(PEM),
+            certificate.public_bytes(PEM),
+            private,
+            (address,),
             certificate.not_valid_after_utc,
-        )  # fmt: skip
+        )
 
 
 def _named(name: str) -> x509.Name:

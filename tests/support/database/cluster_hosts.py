@@ -96,11 +96,14 @@ def hosts(count: int = 3, protocol: str = "tcp", **settings: Any) -> Iterator[li
             directory = stack.enter_context(short_directory())
             host = Host(
                 Settings(
-                    run_dir=directory / "r", state_dir=directory / "s", host=f"hv{number}",
-                    system_ovs_rundir=directory / "none", **settings,
+                    run_dir=directory / "r",
+                    state_dir=directory / "s",
+                    host=f"hv{number}",
+                    system_ovs_rundir=directory / "none",
+                    **settings,
                 ),
                 f"{protocol}:{net}.{number}",
-            )  # fmt: skip
+            )
             stack.callback(host.end)
             made.append(host)
         yield made

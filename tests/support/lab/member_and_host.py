@@ -25,9 +25,27 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 def status_of(lab: Lab, request: GrantedRequest, secret: str = "") -> int:
     """Send a request with the sender's host certificate, and return the HTTP status."""
     status = lab.run(
-        request.sender, "curl", "-sS", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}",
-        "--cacert", f"{PKI}/ca.crt", "--cert", f"{PKI}/host.crt", "--key", f"{PKI}/host.key",
-        "-H", f"{GRANT_HEADER}: {secret}", "--json", json.dumps({"to": request.sender}),
-        "-X", request.method, f"https://{request.recipient}:6644{request.path}",
-    )  # fmt: skip
+        request.sender,
+        "curl",
+        "-sS",
+        "--noproxy",
+        "*",
+        "-o",
+        "/dev/null",
+        "-w",
+        "%{http_code}",
+        "--cacert",
+        f"{PKI}/ca.crt",
+        "--cert",
+        f"{PKI}/host.crt",
+        "--key",
+        f"{PKI}/host.key",
+        "-H",
+        f"{GRANT_HEADER}: {secret}",
+        "--json",
+        json.dumps({"to": request.sender}),
+        "-X",
+        request.method,
+        f"https://{request.recipient}:6644{request.path}",
+    )
     return int(status)

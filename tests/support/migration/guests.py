@@ -106,12 +106,14 @@ class GuestLab(Lab):
         """What a host has of a guest that is on another one: its port, flows, announcement."""
         mac = self._guests[name].mac
         return self.run(
-            host, "sh", "-c",
+            host,
+            "sh",
+            "-c",
             f"ovs-vsctl --bare --columns=name find interface external_ids:attached-mac='\"{mac}\"';"
             f" for bridge in $(ovs-vsctl list-br); do"
             f"   ovs-ofctl -O OpenFlow14 dump-flows $bridge | grep in_port=.*,dl_src={mac}; done;"
             f" ovsdb-client dump unix:{INTENT} vswitchctl Arrival | grep -w {name}; true",
-        )  # fmt: skip
+        )
 
     def at_peer(self, *argv: str) -> bool:
         """Whether a command succeeds where the guests' peer is."""

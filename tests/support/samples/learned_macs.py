@@ -14,7 +14,15 @@ MAC = "02:00:00:00:00:01"
 def seen(kind: str, bridge: str, port: str, mac: str = MAC, network: str = "lan") -> MacView:
     return MacView.model_validate(
         {
-            "topology": "t", "tenant": "red", "network": network, "mac": mac, "kind": kind, "bridge": bridge,
-            "port": port, "device": "eth1", "entity": f"links/{port}", "age": 5.0,
+            "topology": "t",
+            "tenant": "red",
+            "network": network,
+            "mac": mac,
+            "kind": kind,
+            "bridge": bridge,
+            "port": port,
+            "device": "eth1",
+            "entity": f"links/{port}",
+            "age": 5.0,
         }
-    )  # fmt: skip
+    )

@@ -20,8 +20,13 @@ class Answers:
 def domain(devices: str = "", system: str = "<os/>", **answers: Any) -> Answers:
     pool = Answers(XMLDesc="<pool type='dir'/>", storageVolLookupByName=Answers(path=f"{HERE}/a"))
     told = {
-        "name": "db", "UUIDString": "u-1", "snapshotNum": 0, "listAllCheckpoints": [], "isActive": False,
-        "hasManagedSaveImage": False, "connect": Answers(storagePoolLookupByName=pool),
+        "name": "db",
+        "UUIDString": "u-1",
+        "snapshotNum": 0,
+        "listAllCheckpoints": [],
+        "isActive": False,
+        "hasManagedSaveImage": False,
+        "connect": Answers(storagePoolLookupByName=pool),
         "XMLDesc": f"<domain>{system}<devices>{devices}</devices></domain>",
-    }  # fmt: skip
+    }
     return Answers(**told | answers)

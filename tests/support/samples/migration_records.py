@@ -11,6 +11,11 @@ def record(number: str, outcome: Outcome = Outcome.FINISHED, **more: str) -> Mig
     handed = StepView(phase=Step.HANDED_OVER.phase, step=Step.HANDED_OVER, at_ms=500, clock="hv2")
     fields = {"domain": "db", "from_host": "hv1", "to_host": "hv2", **more}
     return MigrationView(
-        began=datetime(2026, 1, 31, tzinfo=UTC), id=number, topology="l", entity="nodes/db",
-        outcome=outcome, steps=(handed,), **fields,
-    )  # fmt: skip
+        began=datetime(2026, 1, 31, tzinfo=UTC),
+        id=number,
+        topology="l",
+        entity="nodes/db",
+        outcome=outcome,
+        steps=(handed,),
+        **fields,
+    )

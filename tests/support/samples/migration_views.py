@@ -13,8 +13,18 @@ def steps(**times: int) -> tuple[StepView, ...]:
 
 
 CAME = MigrationView(
-    began=datetime(2026, 1, 31, 12, tzinfo=UTC), id="5b7d4c21", topology="t", entity="nodes/db",
-    domain="db", from_host="hv1", to_host="hv2", outcome=Outcome.FINISHED, connections=12,
-    paused_ms=45, macs=2, flows=15, left={"half-open: the client retries": 2},
+    began=datetime(2026, 1, 31, 12, tzinfo=UTC),
+    id="5b7d4c21",
+    topology="t",
+    entity="nodes/db",
+    domain="db",
+    from_host="hv1",
+    to_host="hv2",
+    outcome=Outcome.FINISHED,
+    connections=12,
+    paused_ms=45,
+    macs=2,
+    flows=15,
+    left={"half-open: the client retries": 2},
     steps=steps(coming=0, port_made=300, handed_over=1200, running=1500, connections_renewed=11_000),
-)  # fmt: skip
+)

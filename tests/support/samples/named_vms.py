@@ -46,10 +46,19 @@ def member(number: int, name: str, network: str = "web", portgroup: str = "", ho
     """Return the only NIC of a domain. A domain with a lower number joined earlier."""
     subnet = {"web": 1, "lab": 2, "theirs": 3}[network]
     return JoinedNic(
-        host=host, topology="shop", network=network, portgroup=portgroup,
-        domain=f"00000000-0000-4000-8000-{number:012}", name=name, mac=f"52:54:00:aa:00:{number:02}",
-        problem="", ip=f"10.{subnet}.0.{100 + number}/24", zone=60000 + number, meter=number, since=number,
-    )  # fmt: skip
+        host=host,
+        topology="shop",
+        network=network,
+        portgroup=portgroup,
+        domain=f"00000000-0000-4000-8000-{number:012}",
+        name=name,
+        mac=f"52:54:00:aa:00:{number:02}",
+        problem="",
+        ip=f"10.{subnet}.0.{100 + number}/24",
+        zone=60000 + number,
+        meter=number,
+        since=number,
+    )
 
 
 def edited_text(*edits: tuple[str, str]) -> str:

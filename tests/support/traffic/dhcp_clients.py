@@ -26,8 +26,11 @@ ALL_SERVERS, CLIENT_PORT, SERVER_PORT = "ff02::1:2", 546, 547
 def _output(namespace: str, *command: str) -> str:
     done = subprocess.run(
         ["ip", "netns", "exec", namespace, *command],
-        capture_output=True, text=True, timeout=scaled(60), check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=scaled(60),
+        check=False,
+    )
     return done.stdout + done.stderr
 
 

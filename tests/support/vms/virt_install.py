@@ -32,8 +32,26 @@ def _install(run: Callable[..., object], command: str, name: str, tty: str, tty_
     with ThreadPoolExecutor(1) as beside:
         console = beside.submit(Console.when_there, tty_from_here)
         run(
-            *shlex.split(command), "--virt-type", "qemu", "--name", name,
-            "--osinfo", "debian11", "--memory", "128", "--vcpus", "1", "--import", "--disk", "none",
-            "--boot", boot, "--graphics", "none", "--noautoconsole", "--serial", f"unix,path={tty},mode=bind",
-        )  # fmt: skip
+            *shlex.split(command),
+            "--virt-type",
+            "qemu",
+            "--name",
+            name,
+            "--osinfo",
+            "debian11",
+            "--memory",
+            "128",
+            "--vcpus",
+            "1",
+            "--import",
+            "--disk",
+            "none",
+            "--boot",
+            boot,
+            "--graphics",
+            "none",
+            "--noautoconsole",
+            "--serial",
+            f"unix,path={tty},mode=bind",
+        )
     return console.result()

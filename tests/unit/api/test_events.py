@@ -89,8 +89,10 @@ def test_filters_hold_for_what_is_kept_and_for_what_comes(api: Served) -> None:
         api.service.journal.record(plugged(), DRIFT)
         assert next(found).data["number"] == 5
     assert [event["number"] for event in api.http.get("/events?format=json&entity=links/a--b").json()] == [
-        1, 3, 4
-    ]  # fmt: skip
+        1,
+        3,
+        4,
+    ]
 
 
 def test_what_is_kept_without_following(api: Served) -> None:

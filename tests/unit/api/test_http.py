@@ -261,10 +261,21 @@ def test_flows_of_a_bridge(api: Served) -> None:
 
 def test_flows_in_every_form(api: Served) -> None:
     views = tuple(
-        FlowView(bridge="br-a", table="flood", table_id=82, priority=n, match="reg0=0x1", actions="drop",
-                 cookie="0x76", packets=n, bytes=60 * n, age=1.5, idle_timeout=5)
+        FlowView(
+            bridge="br-a",
+            table="flood",
+            table_id=82,
+            priority=n,
+            match="reg0=0x1",
+            actions="drop",
+            cookie="0x76",
+            packets=n,
+            bytes=60 * n,
+            age=1.5,
+            idle_timeout=5,
+        )
         for n in range(3)
-    )  # fmt: skip
+    )
     api.service.flow_views["br-a"] = views
     lines = api.http.get("/flows", params={"format": "ndjson"})
     assert lines.headers["content-type"] == "application/x-ndjson"
@@ -395,8 +406,10 @@ def test_an_acl_is_put_in_place_with_the_line_of_each_rule(api: Served) -> None:
     assert api.http.put(address, params=given, json=rules).status_code == 202
     change = api.service.stored("pair").sources
     assert {entity: text for entity, text in change.items() if entity.startswith("acls/")} == {
-        "acls/web": "web.yaml:30", "acls/web/1": "web.yaml:31", "acls/web/2": "web.yaml:34",
-    }  # fmt: skip
+        "acls/web": "web.yaml:30",
+        "acls/web/1": "web.yaml:31",
+        "acls/web/2": "web.yaml:34",
+    }
     for wrong, status in (
         ({**given, "lines": "31"}, 400), ({"lines": "31,34"}, 400), ({**given, "lines": "a,b"}, 422),
         ({**given, "lines": ",".join(["123456789"] * 2000)}, 422),

@@ -41,11 +41,22 @@ def test_nouns_say_what_is_declared_and_where(api: Served) -> None:
     put(api, rich())
     (lan,) = api.http.get("/networks").json()
     assert lan == {
-        "topology": "pair", "name": "lan", "entity": "networks/lan", "source": "pair.yaml:3",
+        "topology": "pair",
+        "name": "lan",
+        "entity": "networks/lan",
+        "source": "pair.yaml:3",
         "description": "",
-        "tenant": "red", "tag": 1, "subnets": ["10.1.0.0/24"], "gateway": ["10.1.0.254"], "mtu": 1500,
-        "endpoints": 2, "routers": ["r"], "dhcp": "", "status": "in-sync", "reason": "",
-    }  # fmt: skip
+        "tenant": "red",
+        "tag": 1,
+        "subnets": ["10.1.0.0/24"],
+        "gateway": ["10.1.0.254"],
+        "mtu": 1500,
+        "endpoints": 2,
+        "routers": ["r"],
+        "dhcp": "",
+        "status": "in-sync",
+        "reason": "",
+    }
     gold, none = api.http.get("/qos").json()
     assert (gold["source"], gold["interfaces"], none["interfaces"]) == ("pair.yaml:20", ["web2:eth0"], [])
     assert gold["profile"]["max_rate"] == {"in": "100mbit", "out": "100mbit"}
@@ -100,9 +111,10 @@ def test_everything_wrong_is_found_at_its_place(api: Served) -> None:
     body["topology"]["nodes"]["web2"]["colour"] = "red"
     body["topology"]["links"][1]["cost"] = 0
     body["sources"] |= {
-        "interfaces/web1:eth0": "pair.yaml:9", "nodes/web2": "pair.yaml:11",
+        "interfaces/web1:eth0": "pair.yaml:9",
+        "nodes/web2": "pair.yaml:11",
         "links/br-a--web2:eth0": "pair.yaml:14",
-    }  # fmt: skip
+    }
     found = api.http.post("/topologies:validate", json=body).json()
     assert found["valid"] is False
     places = {
@@ -161,8 +173,11 @@ def test_the_history_has_every_generation(api: Served) -> None:
     api.http.delete("/topologies/pair", params={"wait": DEADLINE})
     views = api.http.get("/topologies/pair/history").json()
     assert [(one["generation"], one["kind"]) for one in views] == [
-        (1, "apply"), (2, "apply"), (3, "policy"), (4, "destroy")
-    ]  # fmt: skip
+        (1, "apply"),
+        (2, "apply"),
+        (3, "policy"),
+        (4, "destroy"),
+    ]
     assert not any(one["current"] for one in views)
     page = api.http.get("/topologies/pair/history?limit=3")
     assert [one["generation"] for one in page.json()] == [1, 2, 3]
@@ -183,8 +198,10 @@ def test_the_latest_changes_are_of_all_topologies_and_of_destroyed_ones(api: Ser
     found = {(one["topology"], one["generation"]): (one["kind"], one["current"]) for one in views}
     assert found == {
         ("other", 1): ("apply", True),
-        ("pair", 1): ("apply", False), ("pair", 2): ("apply", False), ("pair", 3): ("destroy", False),
-    }  # fmt: skip
+        ("pair", 1): ("apply", False),
+        ("pair", 2): ("apply", False),
+        ("pair", 3): ("destroy", False),
+    }
     (latest,) = api.http.get("/topologies:history?latest=1").json()
     assert (latest["topology"], latest["kind"]) == ("pair", "destroy")
 

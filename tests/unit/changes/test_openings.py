@@ -25,9 +25,13 @@ INSIDE = edited_text(EXPOSED, ("[6379]", "[6379, 6380]"))
 
 def operation_of(number: int) -> OperationView:
     return OperationView(
-        id=f"op{number}", topology="shop", kind="apply", generation=number + 1,
-        state=OperationState.RUNNING, by="token ci",
-    )  # fmt: skip
+        id=f"op{number}",
+        topology="shop",
+        kind="apply",
+        generation=number + 1,
+        state=OperationState.RUNNING,
+        by="token ci",
+    )
 
 
 @pytest.fixture

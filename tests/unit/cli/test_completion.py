@@ -71,8 +71,12 @@ def completed(cli: CommandLine, line: str) -> list[str]:
     environment["PATH"] = f"{cli.directory / 'bin'}:{environment['PATH']}"
     done = subprocess.run(
         ["bash", "--norc", "-euo", "pipefail", "-c", ASK, "bash", str(script), line],
-        env=environment, capture_output=True, text=True, timeout=DEADLINE, check=True,
-    )  # fmt: skip
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE,
+        check=True,
+    )
     assert done.stderr == "complete -o default -F _vswitchctl_completion vswitchctl\n"
     return done.stdout.split()
 

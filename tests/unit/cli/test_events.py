@@ -84,8 +84,11 @@ def test_top_is_a_table_that_fits(cli: CommandLine, api: Served) -> None:
     assert api.service.tops == [("port", 0.5)]
     assert max(map(len, plain(cli.on_terminal("top", "--once").out).splitlines())) <= 80
     assert cli.run("top", "--once", "--by", "rule").out.split()[:4] == [
-        "RULE", "TENANT", "PACKETS/S", "BIT/S"
-    ]  # fmt: skip
+        "RULE",
+        "TENANT",
+        "PACKETS/S",
+        "BIT/S",
+    ]
 
 
 def test_top_as_one_document_sorted(cli: CommandLine, api: Served) -> None:

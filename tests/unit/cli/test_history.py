@@ -29,9 +29,14 @@ def test_an_end_counts_the_hosts_and_leaves_the_changes_to_the_plan(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     done = OperationView(
-        id="op-1", topology="day", kind="apply", generation=2, state=OperationState.DONE, total=1,
+        id="op-1",
+        topology="day",
+        kind="apply",
+        generation=2,
+        state=OperationState.DONE,
+        total=1,
         hosts=(HostProgress(host="hv2", state=OperationState.DONE),),
-    )  # fmt: skip
+    )
     client: Any = None  # nothing is asked without a timeout
     finish(client, done, None, json=False)
     assert capsys.readouterr().out == "day: in sync (generation 2, on 2 hosts, 0.0 s)\n"

@@ -122,10 +122,18 @@ def test_a_silent_host_is_named(shell: CommandLine, site: TwoHosts) -> None:
 def test_the_acl_log_has_the_packets_of_another_host(shell: CommandLine, site: TwoHosts) -> None:
     site.other.service.log_lines = (
         AclLogLine(
-            number=1, time=datetime.now(UTC), topology="shop", acl="db", rule=2, verdict="deny",
-            direction="in", interface="db1:eth0", bridge="br0", packet="tcp",
+            number=1,
+            time=datetime.now(UTC),
+            topology="shop",
+            acl="db",
+            rule=2,
+            verdict="deny",
+            direction="in",
+            interface="db1:eth0",
+            bridge="br0",
+            packet="tcp",
         ),
-    )  # fmt: skip
+    )
     assert words(shell.run("acls", "--log").out) == ["hv2 shop/db 2 deny in db1:eth0: tcp"]
 
 

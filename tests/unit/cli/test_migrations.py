@@ -16,10 +16,17 @@ from vswitchctl.cli.migrations import STEP_LABELS
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step
 
 STAYED = MigrationView(
-    began=datetime(2026, 1, 31, 13, tzinfo=UTC), id="0f3c9a1e", topology="t", entity="nodes/web",
-    domain="web", from_host="hv2", to_host="hv1", outcome=Outcome.FAILED, reason="it was given up",
+    began=datetime(2026, 1, 31, 13, tzinfo=UTC),
+    id="0f3c9a1e",
+    topology="t",
+    entity="nodes/web",
+    domain="web",
+    from_host="hv2",
+    to_host="hv1",
+    outcome=Outcome.FAILED,
+    reason="it was given up",
     steps=steps(coming=0),
-)  # fmt: skip
+)
 
 
 @pytest.fixture(scope="module")
@@ -73,8 +80,9 @@ def test_one_is_shown_step_by_step(cli: CommandLine) -> None:
     assert MigrationView.model_validate_json(cli.run("migrations", "5b7d4c21", "--json").out) == CAME
     unknown = cli.run("migrations", "5b")
     assert (unknown.code, unknown.err) == (
-        1, "error: migration '5b' does not exist; to list the migrations, run: vswitchctl migrations\n",
-    )  # fmt: skip
+        1,
+        "error: migration '5b' does not exist; to list the migrations, run: vswitchctl migrations\n",
+    )
 
 
 def test_the_api_has_them_in_the_order_in_which_they_began(api: Served) -> None:

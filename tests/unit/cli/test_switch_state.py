@@ -21,40 +21,89 @@ from vswitchctl.model.views.connections import (
 from vswitchctl.model.views.doctor import FindingView
 
 MAC = MacView(
-    topology="t", tenant="red", network="red-web", mac="02:00:00:00:00:01", kind="learned", bridge="br-a",
-    port="lan0", device="lan0-1", ofport=3, entity="links/br-a--lan0", age=12.3, ageing=300,
-)  # fmt: skip
+    topology="t",
+    tenant="red",
+    network="red-web",
+    mac="02:00:00:00:00:01",
+    kind="learned",
+    bridge="br-a",
+    port="lan0",
+    device="lan0-1",
+    ofport=3,
+    entity="links/br-a--lan0",
+    age=12.3,
+    ageing=300,
+)
 GATEWAY = MacView(
-    topology="t", tenant="red", network="red-web", mac="02:00:00:00:00:02", kind="declared", bridge="",
-    port="gateway", entity="networks/red-web", ip=("10.1.0.1", "fd00:1::1"),
-)  # fmt: skip
+    topology="t",
+    tenant="red",
+    network="red-web",
+    mac="02:00:00:00:00:02",
+    kind="declared",
+    bridge="",
+    port="gateway",
+    entity="networks/red-web",
+    ip=("10.1.0.1", "fd00:1::1"),
+)
 
 
 def connection(source: str, **changed: object) -> ConnectionView:
     fields = {
-        "topology": "t", "tenant": "red", "network": "red-web", "entity": "interfaces/web:eth0",
-        "interface": "web:eth0", "direction": "in", "protocol": "tcp", "state": "ESTABLISHED",
-        "timeout": 86399, "zone": 1, "mark": 0, "acls": ("web", "common"),
+        "topology": "t",
+        "tenant": "red",
+        "network": "red-web",
+        "entity": "interfaces/web:eth0",
+        "interface": "web:eth0",
+        "direction": "in",
+        "protocol": "tcp",
+        "state": "ESTABLISHED",
+        "timeout": 86399,
+        "zone": 1,
+        "mark": 0,
+        "acls": ("web", "common"),
         "original": EndsView(source=source, destination="10.1.0.11", source_port=40000, destination_port=80),
         "reply": EndsView(source="10.1.0.11", destination=source, source_port=80, destination_port=40000),
         **changed,
-    }  # fmt: skip
+    }
     return ConnectionView.model_validate(fields)
 
 
 METER = MeterView(
-    bridge="br-fast", id=65536, topology="limits", entity="interfaces/server:eth0", direction="out",
-    limits="rate", unit="kbps", rate=20000, burst=5000, packets=100, bytes=150000, dropped_packets=7,
-    dropped_bytes=10500, flows=1, age=3.5, config="kbps,...", source="limits.yaml:14",
-)  # fmt: skip
+    bridge="br-fast",
+    id=65536,
+    topology="limits",
+    entity="interfaces/server:eth0",
+    direction="out",
+    limits="rate",
+    unit="kbps",
+    rate=20000,
+    burst=5000,
+    packets=100,
+    bytes=150000,
+    dropped_packets=7,
+    dropped_bytes=10500,
+    flows=1,
+    age=3.5,
+    config="kbps,...",
+    source="limits.yaml:14",
+)
 QUEUE = QueueView(
-    bridge="br-fast", port="eth7", qos="linux-htb", foreign=True, queue=3, config={"max-rate": "1000000"},
-    packets=10, bytes=640,
-)  # fmt: skip
+    bridge="br-fast",
+    port="eth7",
+    qos="linux-htb",
+    foreign=True,
+    queue=3,
+    config={"max-rate": "1000000"},
+    packets=10,
+    bytes=640,
+)
 ERROR = FindingView(
-    area="files", check="permissions", level="error", remedy="chmod 0600 /run/vswitchctl/api.sock",
+    area="files",
+    check="permissions",
+    level="error",
+    remedy="chmod 0600 /run/vswitchctl/api.sock",
     found="others may write socket /run/vswitchctl/api.sock (mode 0666)",
-)  # fmt: skip
+)
 FINE = FindingView(area="kernel", check="clock", level="ok", found="2026-01-31 12:00:00Z")
 
 
@@ -73,9 +122,20 @@ def api() -> Iterator[Served]:
 
 def test_macs_are_asked_for_by_every_condition(cli: CommandLine, api: Served) -> None:
     result = cli.run(
-        "macs", MAC.mac, "--topology", "t", "--tenant", "red", "--network", "red-web", "--bridge", "br-a",
-        "--kind", "learned", "--json",
-    )  # fmt: skip
+        "macs",
+        MAC.mac,
+        "--topology",
+        "t",
+        "--tenant",
+        "red",
+        "--network",
+        "red-web",
+        "--bridge",
+        "br-a",
+        "--kind",
+        "learned",
+        "--json",
+    )
     assert [MacView.model_validate(view) for view in json.loads(result.out)] == [MAC, GATEWAY]
     assert api.service.asked == [MacQuery("t", "red", "red-web", "br-a", MAC.mac, "learned")]
     rows = cli.run("macs").out.splitlines()
@@ -106,9 +166,23 @@ def test_connections_are_shown_in_a_line_each(cli: CommandLine, api: Served) -> 
     assert " ".join(rows[1]) == line
     assert rows[2][:4] == ["web:eth0", "tcp", "[fd00:1::21]:40000", ">"] and "denied" in rows[2]
     cli.run(
-        "conns", "web", "--topology", "t", "--tenant", "red", "--network", "n", "--protocol", "tcp",
-        "--address", "10.1.0.0/24", "--port", "80", "--state", "established",
-    )  # fmt: skip
+        "conns",
+        "web",
+        "--topology",
+        "t",
+        "--tenant",
+        "red",
+        "--network",
+        "n",
+        "--protocol",
+        "tcp",
+        "--address",
+        "10.1.0.0/24",
+        "--port",
+        "80",
+        "--state",
+        "established",
+    )
     assert api.service.asked[-1] == ConnectionQuery(
         "t", "red", "n", "web", "tcp", "10.1.0.0/24", 80, "established"
     )
@@ -142,8 +216,15 @@ def test_meters_and_queues(cli: CommandLine) -> None:
     assert row.split("  ")[2:5] == ["server:eth0", "rate out: 20000 kbit/s", "5000 kbit"]
     assert row.endswith("limits.yaml:14")
     assert cli.run("meters", "--queues").out.splitlines()[1].split() == [
-        "br-fast", "eth7", "linux-htb", "3", "max-rate=1000000", "10", "640", "foreign",
-    ]  # fmt: skip
+        "br-fast",
+        "eth7",
+        "linux-htb",
+        "3",
+        "max-rate=1000000",
+        "10",
+        "640",
+        "foreign",
+    ]
     assert cli.run("meters", "br-x").err == "no meters\n"
     assert json.loads(cli.run("meters", "--queues", "--json").out)[0]["foreign"] is True
 

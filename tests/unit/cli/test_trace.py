@@ -17,9 +17,16 @@ def view(delivered: bool) -> TraceView:
     hops = (
         Hop(bridge="br-a", table="classify", priority=100, match="in_port=1", words="in by a → then acl_to"),
         Hop(bridge="br-a", table="qos_to", priority=0, words="anything → then output"),
-        Hop(bridge="br-a", table="acl_to", priority=0, words="anything → denied", entity="t/acls/web", rule=3,
-            source="web.yaml:31"),
-    )  # fmt: skip
+        Hop(
+            bridge="br-a",
+            table="acl_to",
+            priority=0,
+            words="anything → denied",
+            entity="t/acls/web",
+            rule=3,
+            source="web.yaml:31",
+        ),
+    )
     sentence = "blocked by acl web rule 3 (web.yaml:31)"
     way = Way(packet="tcp", bridge="br-a", verdict="blocked", sentence=sentence, hops=hops, decided=2)
     return TraceView(source="a:eth0", to="b:eth0", sentence=sentence, delivered=delivered, forth=way)
@@ -84,11 +91,20 @@ def test_a_request_that_is_none_is_refused(api: Served) -> None:
 
 def dropped(packets: int = 4, **other: object) -> DroppedPacket:
     base = DroppedPacket(
-        time=datetime(2026, 1, 31, 12, tzinfo=UTC), packet="icmp,nw_src=10.1.0.22", entered="other:eth0",
-        topology="t", bridge="br-a", table="acl_to", verdict="blocked",
-        sentence="blocked by acl web rule 3 (web.yaml:31)", entity="t/acls/web", rule=3, source="web.yaml:31",
-        packets=packets, packets_per_second=2.5,
-    )  # fmt: skip
+        time=datetime(2026, 1, 31, 12, tzinfo=UTC),
+        packet="icmp,nw_src=10.1.0.22",
+        entered="other:eth0",
+        topology="t",
+        bridge="br-a",
+        table="acl_to",
+        verdict="blocked",
+        sentence="blocked by acl web rule 3 (web.yaml:31)",
+        entity="t/acls/web",
+        rule=3,
+        source="web.yaml:31",
+        packets=packets,
+        packets_per_second=2.5,
+    )
     return base.model_copy(update=other)
 
 

@@ -32,9 +32,16 @@ from vswitchctl.topology.queries.traffic_classes import list_traffic_classes, wi
 HOP = Hop(bridge="br", table="classify", priority=65535, match="ip", words="IPv4 → drop")
 HOLDS = IsolationView(tenant="red", other="blue", status="holds", traces=12, pairs=4)
 WRONG = DifferenceView(
-    source="b:eth0", to="a:eth0", traffic="tcp 80 (IPv4)", expected=True, reason="allowed by acl web rule 1",
-    line="web.yaml:9", shown_by="trace", found="dropped by a flow that is not of vswitchctl", decided=HOP,
-)  # fmt: skip
+    source="b:eth0",
+    to="a:eth0",
+    traffic="tcp 80 (IPv4)",
+    expected=True,
+    reason="allowed by acl web rule 1",
+    line="web.yaml:9",
+    shown_by="trace",
+    found="dropped by a flow that is not of vswitchctl",
+    decided=HOP,
+)
 
 
 def view(*differences: DifferenceView, isolation: IsolationView = HOLDS, beyond: int = 0) -> VerifyView:
@@ -44,9 +51,16 @@ def view(*differences: DifferenceView, isolation: IsolationView = HOLDS, beyond:
     why = (f"{beyond} packets: on host 'hv2': it is silent",) if beyond else ()
     proof = ProofView(asked=8 - beyond, of=8, traces=20, beyond=beyond, unproven=why)
     return VerifyView(
-        topology="pair", generation=3, status="in-sync", traffic=traffic, groups=groups, cells=cells,
-        differences=differences, isolation=(isolation,), proof=proof,
-    )  # fmt: skip
+        topology="pair",
+        generation=3,
+        status="in-sync",
+        traffic=traffic,
+        groups=groups,
+        cells=cells,
+        differences=differences,
+        isolation=(isolation,),
+        proof=proof,
+    )
 
 
 def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: Served) -> None:

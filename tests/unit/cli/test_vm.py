@@ -53,12 +53,29 @@ def test_nics_with_where_they_are(cli: CommandLine) -> None:
     assert (result.code, result.err) == (0, "")
     header, bare, first, second, third, *reasons = (line.rstrip() for line in result.out.splitlines())
     assert header.split() == [
-        "DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY",
-    ]  # fmt: skip
+        "DOMAIN",
+        "STATE",
+        "NIC",
+        "TAP",
+        "BRIDGE",
+        "NETWORK",
+        "STATUS",
+        "HEALTH",
+        "ADDRESSES",
+        "ENTITY",
+    ]
     assert first.split() == [
-        "db", "1", "running", MAC, "vnet0", "br-a", "web", "in-sync", "10.1.0.5/24",
+        "db",
+        "1",
+        "running",
+        MAC,
+        "vnet0",
+        "br-a",
+        "web",
+        "in-sync",
+        "10.1.0.5/24",
         f"pair/interfaces/db1:{MAC}",
-    ]  # fmt: skip
+    ]
     assert second.split()[2:] == ["running", OTHER, "vnet1", "not", "declared", "10.9.0.5/24", "(lease)"]
     assert third.split()[:4] == ["later", "not", "defined", MAC]
     assert bare.split() == ["bare", "shut", "off"]

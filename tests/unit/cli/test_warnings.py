@@ -246,11 +246,14 @@ def test_missing_members_are_planned_only_if_their_hosts_are_in_maintenance(
     hosts = {f"hv{number}": StoredHost(f"hv{number}", "", f"192.0.2.{number}:6644") for number in (1, 11)}
     members = [
         MemberView(
-            id=str(number), address=f"ssl:192.0.2.{number}:6643", role="follower",
-            reachable=number not in unreachable, here=number == 2,
+            id=str(number),
+            address=f"ssl:192.0.2.{number}:6643",
+            role="follower",
+            reachable=number not in unreachable,
+            here=number == 2,
         )
         for number in (1, 2, 3, 5, 11)
-    ]  # fmt: skip
+    ]
     cluster = ClusterView(kind="cluster", state="", writable=True, members=members, size=0, schema_version="")
     (fault,) = faults(cluster)
     assert is_planned(fault.as_finding(), hosts, maintenance) == expected

@@ -36,9 +36,15 @@ def view(**changed: object) -> ClusterView:
         MemberView(address="ssl:192.0.2.1:6643", id="0001", role="leader", reachable=False, here=False),
     )
     healthy = ClusterView(
-        kind="cluster", state="cluster member", writable=True, members=members, size=9, file="/s/intent.db",
-        free=2**30, schema_version="1.7.0",
-    )  # fmt: skip
+        kind="cluster",
+        state="cluster member",
+        writable=True,
+        members=members,
+        size=9,
+        file="/s/intent.db",
+        free=2**30,
+        schema_version="1.7.0",
+    )
     return healthy.model_copy(update=changed)
 
 

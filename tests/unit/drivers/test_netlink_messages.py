@@ -58,8 +58,12 @@ def test_a_new_pair() -> None:
     assert far["flags"] == 0
     names = ("IFLA_IFNAME", "IFLA_MTU", "IFLA_ADDRESS", "IFLA_NET_NS_FD", "IFLA_GROUP")
     assert [far.get_attr(name) for name in names] == [
-        "eth0", 1400, "02:00:00:00:00:01", 7, message.UNFINISHED,
-    ]  # fmt: skip
+        "eth0",
+        1400,
+        "02:00:00:00:00:01",
+        7,
+        message.UNFINISHED,
+    ]
 
 
 def test_a_new_bridge_neither_spans_nor_snoops() -> None:

@@ -40,10 +40,19 @@ SITES = [Stored(load_text(SITE % network).require(), 1, {}) for network in NETWO
 
 def row(number: int, host: str = "hv1") -> JoinedNic:
     return JoinedNic(
-        host=host, topology="site", network="web", portgroup="", domain=f"u-{number}", name=f"vm{number}",
-        mac=f"52:54:00:00:00:{number:02x}", problem="", ip=f"10.1.0.{number}/24", zone=60000 + number,
-        meter=number, since=10 * number,
-    )  # fmt: skip
+        host=host,
+        topology="site",
+        network="web",
+        portgroup="",
+        domain=f"u-{number}",
+        name=f"vm{number}",
+        mac=f"52:54:00:00:00:{number:02x}",
+        problem="",
+        ip=f"10.1.0.{number}/24",
+        zone=60000 + number,
+        meter=number,
+        since=10 * number,
+    )
 
 
 def other_values(random: Random) -> dict[str, object]:

@@ -33,14 +33,23 @@ VERBOSE = (
 def test_what_is_printed_is_understood() -> None:
     assert list(parse_connections(f"{TCP}\n{ICMP6}\n")) == [
         Connection(
-            "tcp", Ends("10.0.0.1", "10.0.0.2", 60302, 80), Ends("10.0.0.2", "10.0.0.1", 80, 60302), 5, 86399,
-            1, 7, "ESTABLISHED",
+            "tcp",
+            Ends("10.0.0.1", "10.0.0.2", 60302, 80),
+            Ends("10.0.0.2", "10.0.0.1", 80, 60302),
+            5,
+            86399,
+            1,
+            7,
+            "ESTABLISHED",
         ),
         Connection(
-            "icmpv6", Ends("fd00::1", "fd00::2", 0, 0, (48, 128, 0)),
-            Ends("fd00::2", "fd00::1", 0, 0, (48, 129, 0)), 5, 28,
+            "icmpv6",
+            Ends("fd00::1", "fd00::2", 0, 0, (48, 128, 0)),
+            Ends("fd00::2", "fd00::1", 0, 0, (48, 129, 0)),
+            5,
+            28,
         ),
-    ]  # fmt: skip
+    ]
     one = parse_connection(VERBOSE)
     assert (one.state, one.original.packets, one.original.octets) == ("ESTABLISHED/FIN_WAIT_1", 5, 300)
 
@@ -80,9 +89,15 @@ def connections(draw: st.DrawFn) -> Connection:
 
     state = draw(st.sampled_from(["", "SYN_SENT", "FIN_WAIT_2"])) if protocol in ("tcp", "sctp") else ""
     return Connection(
-        protocol, ends(), ends(), draw(ports), draw(st.none() | st.integers(0, 2**32 - 1)),
-        draw(st.integers(0, 2**32 - 1)), draw(st.integers(0, 2**128 - 1)), state,
-    )  # fmt: skip
+        protocol,
+        ends(),
+        ends(),
+        draw(ports),
+        draw(st.none() | st.integers(0, 2**32 - 1)),
+        draw(st.integers(0, 2**32 - 1)),
+        draw(st.integers(0, 2**128 - 1)),
+        state,
+    )
 
 
 def printed(one: Connection) -> str:
@@ -151,9 +166,15 @@ def test_a_connection_is_ended_in_the_bytes_that_ovs_ofctl_sends() -> None:
 @given(connections())
 def test_whatever_is_ended_is_a_whole_message_and_nothing_else_is(one: Connection) -> None:
     kind = one.original.icmp[1] if one.original.icmp else None
-    assert one.endable == (one.protocol in ("tcp", "udp", "sctp") or (one.protocol, kind) in (
-        ("icmp", 8), ("icmp", 13), ("icmp", 15),
-    ))  # fmt: skip
+    assert one.endable == (
+        one.protocol in ("tcp", "udp", "sctp")
+        or (one.protocol, kind)
+        in (
+            ("icmp", 8),
+            ("icmp", 13),
+            ("icmp", 15),
+        )
+    )
     if one.endable:
         data = flush_connection(1, one)
         assert len(data) == int.from_bytes(data[2:4], "big") and len(data) % 8 == 0

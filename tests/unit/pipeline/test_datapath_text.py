@@ -96,8 +96,14 @@ def test_any_text_is_read_without_an_error(noise: str) -> None:
 def test_headers_that_the_cache_does_not_look_at() -> None:
     """The kernel's datapath gives zeroes for them, which no packet had."""
     assert wildcarded(KEY) == {
-        "dl_src", "nw_src", "nw_ttl", "icmp_type", "icmp_code", "icmpv6_type", "icmpv6_code",
-    }  # fmt: skip
+        "dl_src",
+        "nw_src",
+        "nw_ttl",
+        "icmp_type",
+        "icmp_code",
+        "icmpv6_type",
+        "icmpv6_code",
+    }
 
 
 SIX = (
@@ -134,9 +140,11 @@ def test_sizes_and_ports() -> None:
         "system@ovs-system: hit:0 missed:0\n  br-k:\n    eth0 1/2: (system)\n"
     )
     assert parse_ports(ports) == {
-        ("netdev", 1): ("br-a", "br-a", 65534), ("netdev", 2): ("br-a", "va", 1),
-        ("netdev", 3): ("br-b", "vb", 2), ("system", 2): ("br-k", "eth0", 1),
-    }  # fmt: skip
+        ("netdev", 1): ("br-a", "br-a", 65534),
+        ("netdev", 2): ("br-a", "va", 1),
+        ("netdev", 3): ("br-b", "vb", 2),
+        ("system", 2): ("br-k", "eth0", 1),
+    }
 
 
 def test_the_tag_of_a_flow() -> None:

@@ -55,8 +55,11 @@ def test_matches_that_made_up_a_conjunction_are_no_actions() -> None:
 def test_a_flood_over_a_patch_port_belongs_to_the_bridges_it_passes() -> None:
     traced = parse_trace(text("flood"))
     assert [(one.bridge, one.port, one.vid) for one in traced.outputs] == [
-        ("br-b", 1, None), ("br-b", 3, 1), ("br-c", 3, None), ("br-b", 5, 1),
-    ]  # fmt: skip
+        ("br-b", 1, None),
+        ("br-b", 3, 1),
+        ("br-c", 3, None),
+        ("br-b", 5, 1),
+    ]
     missed = [step for step in traced.steps if step.priority is None]
     assert [(step.bridge, step.table, step.actions) for step in missed] == [("br-b", 81, ("drop",))]
     flood = next(step for step in traced.steps if (step.bridge, step.table) == ("br-b", 82))

@@ -203,8 +203,9 @@ def test_the_recorder_tells_ports_that_go_down_and_come_up_again_of_whose_they_a
     recorder.port("br", "nobody's", False)
     found = recorder.journal.after(start).events
     assert [(one.kind, one.topology, one.entity) for one in found] == [
-        ("port.down", *LINK), ("port.up", *LINK)
-    ]  # fmt: skip
+        ("port.down", *LINK),
+        ("port.up", *LINK),
+    ]
 
 
 def test_the_recorder_tells_sessions(caplog: pytest.LogCaptureFixture) -> None:
@@ -214,7 +215,8 @@ def test_the_recorder_tells_sessions(caplog: pytest.LogCaptureFixture) -> None:
     recorder.session("br", False)
     found = recorder.journal.after(0).events
     assert [(one.kind, one.entity, one.fields["bridge"]) for one in found] == [
-        ("session.connected", "nodes/br", "br"), ("session.lost", "nodes/br", "br")
-    ]  # fmt: skip
+        ("session.connected", "nodes/br", "br"),
+        ("session.lost", "nodes/br", "br"),
+    ]
     (record,) = caplog.records
     assert record.__dict__["bridge"] == "br"

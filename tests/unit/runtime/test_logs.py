@@ -39,8 +39,10 @@ def test_what_it_is_about_is_said_where_it_is_known() -> None:
     about = {"topology": "t", "entity": "nodes/a", "bridge": "", "operation": "12ab", "private": "x"}
     found = line("it failed", extra=about)
     assert {name: found[name] for name in found.keys() - {"time", "level", "logger", "message"}} == {
-        "topology": "t", "entity": "nodes/a", "operation": "12ab"
-    }  # fmt: skip
+        "topology": "t",
+        "entity": "nodes/a",
+        "operation": "12ab",
+    }
 
 
 def test_a_traceback_is_one_text() -> None:

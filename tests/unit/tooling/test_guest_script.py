@@ -72,9 +72,14 @@ def make(tmp_path: Path) -> Make:
             (tools / name).write_text(text)
             (tools / name).chmod(0o755)
         known = {
-            "PATH": f"{tools}:{os.environ['PATH']}", "PACKAGES": str(packages), "EXTRA": "", "META": "",
-            "IMAGE": f"linux-image-{KERNEL}", "VSWITCHCTL_CACHE": str(tmp_path / "cache"), **environment,
-        }  # fmt: skip
+            "PATH": f"{tools}:{os.environ['PATH']}",
+            "PACKAGES": str(packages),
+            "EXTRA": "",
+            "META": "",
+            "IMAGE": f"linux-image-{KERNEL}",
+            "VSWITCHCTL_CACHE": str(tmp_path / "cache"),
+            **environment,
+        }
         return subprocess.run(
             [ROOT / "scripts/guest"], env={**os.environ, **known}, capture_output=True, text=True, check=False
         )

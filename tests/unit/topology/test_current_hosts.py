@@ -84,8 +84,9 @@ def test_a_guest_has_its_conntrack_zone_on_every_host() -> None:
     zones = allocate_zones(topology(), {}, [("hv2", 1), ("hv3", 2), ("*", 3)])
     assert zones == {f"db:{NIC}": 4, "web:i": 2}
     assert {one.host: one.what for one in claims(topology(), zones) if one.what.startswith("zone")} == {
-        "*": "zone:4", "hv2": "zone:2",
-    }  # fmt: skip
+        "*": "zone:4",
+        "hv2": "zone:2",
+    }
     assert allocate_zones(topology(), {"web:i": 4, f"db:{NIC}": 4}, ()) == {f"db:{NIC}": 1, "web:i": 4}
 
 

@@ -75,9 +75,19 @@ def site() -> Stored:
 
 def member(network: str, mac: str, portgroup: str = "") -> JoinedNic:
     return JoinedNic(
-        host="hv1", topology="site", network=network, portgroup=portgroup, domain="u-1", name="vm1", mac=mac,
-        problem="", ip="", zone=65535, meter=16383, since=1,
-    )  # fmt: skip
+        host="hv1",
+        topology="site",
+        network=network,
+        portgroup=portgroup,
+        domain="u-1",
+        name="vm1",
+        mac=mac,
+        problem="",
+        ip="",
+        zone=65535,
+        meter=16383,
+        since=1,
+    )
 
 
 def refusal(network: str, mac: str, portgroup: str = "") -> str:

@@ -61,11 +61,23 @@ def test_every_filter_reaches_the_daemon_and_stays_in_the_address(api: ServedTls
     form.get_by_label("Set of flows").select_option("Compiled")
     form.get_by_label("Order").select_option("Most bytes")
     query = FlowQuery(
-        bridge="br-1", port="red-1:eth0", table="0,acl_to", packet="tcp,tcp_dst=80", has=("tcp_dst",),
-        match=("ip_dst=10.0.0.1", "ip_src=10.0.0.2"), cookie="0x2a/0xff", topology="three-hosts",
-        tenant="red", network="red-lan", entity="routers/a&b", acl="web", rule=2, source="desired",
-        sort="bytes", limit=200,
-    )  # fmt: skip
+        bridge="br-1",
+        port="red-1:eth0",
+        table="0,acl_to",
+        packet="tcp,tcp_dst=80",
+        has=("tcp_dst",),
+        match=("ip_dst=10.0.0.1", "ip_src=10.0.0.2"),
+        cookie="0x2a/0xff",
+        topology="three-hosts",
+        tenant="red",
+        network="red-lan",
+        entity="routers/a&b",
+        acl="web",
+        rule=2,
+        source="desired",
+        sort="bytes",
+        limit=200,
+    )
     until(lambda: query in api.service.queries, "the daemon gets all filters")
     assert "host=." in page.url
     page.reload()

@@ -279,10 +279,16 @@ def test_hosts_collapse_and_expand_in_place(open_ui: OpenUi) -> None:
 def test_a_migrating_endpoint_moves_and_stays_selected(api: ServedTls, open_ui: OpenUi) -> None:
     api.service.migration_views = (
         MigrationView(
-            began=datetime.now(UTC), id="1", topology=NAME, entity="nodes/red-1", domain="red-1",
-            from_host="hv1", to_host="hv3", outcome=Outcome.UNDER_WAY,
+            began=datetime.now(UTC),
+            id="1",
+            topology=NAME,
+            entity="nodes/red-1",
+            domain="red-1",
+            from_host="hv1",
+            to_host="hv3",
+            outcome=Outcome.UNDER_WAY,
         ),
-    )  # fmt: skip
+    )
     red = f"node/{NAME}/red-1"
     page = open_ui(f"map/physical?select={red}")
     expect(page.locator(".map-notices")).to_have_text("red-1 is migrating from hv1 to hv3.")

@@ -43,10 +43,17 @@ def site(api: ServedTls) -> None:
 
 def report_a_drop(page: Page, **fields: Any) -> None:
     drop = ObservedTraffic(
-        topology=NAME, generation=1, to="db-3:eth0", verdict="blocked", interface="db-3:eth0", direction="in",
+        topology=NAME,
+        generation=1,
+        to="db-3:eth0",
+        verdict="blocked",
+        interface="db-3:eth0",
+        direction="in",
         reason="blocked by the ACLs of db-3:eth0: no inbound rule allows the packet",
-        brief="no inbound rule allows the packet", unmatched=True, **fields,
-    )  # fmt: skip
+        brief="no inbound rule allows the packet",
+        unmatched=True,
+        **fields,
+    )
     report = HostTraffic(host="hv1", traffic=(drop,)).model_dump()
     page.route("**/api/v1/traffic", lambda route: route.fulfill(json=[report]))
 

@@ -18,9 +18,15 @@ pytestmark = pytest.mark.full
 
 def report(host: str, port: int = 80, **fields: Any) -> dict[str, Any]:
     traffic = ObservedTraffic(
-        topology="three-hosts", source="red-1:eth0", to="red-2:eth0", protocol="tcp", port=port, acl="web",
-        rule=1, **{"verdict": "blocked", "direction": "in"} | fields,
-    )  # fmt: skip
+        topology="three-hosts",
+        source="red-1:eth0",
+        to="red-2:eth0",
+        protocol="tcp",
+        port=port,
+        acl="web",
+        rule=1,
+        **{"verdict": "blocked", "direction": "in"} | fields,
+    )
     return HostTraffic(host=host, traffic=(traffic,)).model_dump()
 
 

@@ -159,10 +159,13 @@ def _remember_host(ctx: typer.Context, value: str | None) -> str | None:
 HostOption = Annotated[
     str | None,
     typer.Option(
-        "--host", metavar="HOST", help="Select one host. Default: all hosts.", callback=_remember_host,
+        "--host",
+        metavar="HOST",
+        help="Select one host. Default: all hosts.",
+        callback=_remember_host,
         autocompletion=hosts,
     ),
-]  # fmt: skip
+]
 BridgeArgument = Annotated[
     str | None,
     typer.Argument(

@@ -62,10 +62,14 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
             status, reason = states.of(owner)
             entities.append(EntityStatus(entity=owner.entity, status=status, reason=reason))
         yield PartView(
-            host=host, topology=name, generation=view.applied, status=view.status, reason=view.reason,
+            host=host,
+            topology=name,
+            generation=view.applied,
+            status=view.status,
+            reason=view.reason,
             entities=tuple(entities),
             gateways=tuple(network for topology, network in gateways if topology == name),
-        )  # fmt: skip
+        )
 
 
 @dataclass(frozen=True, slots=True)

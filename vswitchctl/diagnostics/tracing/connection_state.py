@@ -106,6 +106,9 @@ def original_fields(connection: Connection, given: GivenConnection | None, state
         else:
             source_port, destination_port = destination_port, source_port
     return {
-        "ct_nw_proto": protocol, f"{kind}_src": source, f"{kind}_dst": destination,
-        "ct_tp_src": source_port, "ct_tp_dst": destination_port,
-    }  # fmt: skip
+        "ct_nw_proto": protocol,
+        f"{kind}_src": source,
+        f"{kind}_dst": destination,
+        "ct_tp_src": source_port,
+        "ct_tp_dst": destination_port,
+    }

@@ -160,8 +160,10 @@ class Dhcp6Proxy:
             self._next_decline_warning = now + WARNING_INTERVAL
             LOG.warning(
                 "the DHCPv6 client %s of %s has declined its address %s, because another machine uses it",
-                mac.hex(":"), self._instance.owner, ", ".join(map(str, duplicates)),
-            )  # fmt: skip
+                mac.hex(":"),
+                self._instance.owner,
+                ", ".join(map(str, duplicates)),
+            )
 
     def _warn(self, error: Exception) -> None:
         now = asyncio.get_running_loop().time()

@@ -244,8 +244,11 @@ class PacketIns:
             except (StructError, LookupError, ValueError) as error:
                 LOG.warning(
                     "bridge '%s': cannot reply to a packet of %d bytes: %s",
-                    packet.bridge, len(packet.data), error, extra={"bridge": packet.bridge},
-                )  # fmt: skip
+                    packet.bridge,
+                    len(packet.data),
+                    error,
+                    extra={"bridge": packet.bridge},
+                )
 
     def _next(self) -> tuple[str, bytes] | None:
         with self._changed:

@@ -151,8 +151,11 @@ class _Session(threading.Thread):
             except PROTOCOL_ERRORS as error:
                 LOG.warning(
                     "bridge '%s': the OpenFlow session ended with the error %s: %s",
-                    self._bridge, type(error).__name__, error, extra=log_fields,
-                )  # fmt: skip
+                    self._bridge,
+                    type(error).__name__,
+                    error,
+                    extra=log_fields,
+                )
                 self.trouble = "the switch violates the OpenFlow protocol"
             finally:
                 with self._lock:

@@ -387,10 +387,14 @@ class IntentServer:
         cluster. `wait(5, "==")` waits for the database to be removed. Return False on a timeout.
         """
         wait = {
-            "op": "wait", "table": "Database", "where": DATABASE_CONDITION,
+            "op": "wait",
+            "table": "Database",
+            "where": DATABASE_CONDITION,
             "columns": list(rows[0]) if rows else ["name"],
-            "until": until, "rows": rows, "timeout": int(seconds * 1000),
-        }  # fmt: skip
+            "until": until,
+            "rows": rows,
+            "timeout": int(seconds * 1000),
+        }
         params = ["_Server", wait]
         reply_timeout = seconds + GRACE_TIMEOUT
         try:

@@ -195,8 +195,13 @@ class LimitsOnDemand(StandingLimits):
                 LOG.warning(
                     "tenant '%s' held %d of the %d entries of the connection table, so %d of its connections "
                     "were deleted to make room for other tenants. %s had the most connections",
-                    tenant, held, table, deleted, busiest.entity, extra=about(busiest),
-                )  # fmt: skip
+                    tenant,
+                    held,
+                    table,
+                    deleted,
+                    busiest.entity,
+                    extra=about(busiest),
+                )
         now = time.monotonic()
         self._next_census = now + CENSUS_PAUSE_FACTOR * (now - began)
 

@@ -69,22 +69,39 @@ def _ends_view(ends: Ends, protocol: str) -> EndsView:
     has_ports = protocol in PROTOCOLS_WITH_PORTS
     identifier, kind, code = ends.icmp or (None, None, None)
     return EndsView(
-        source=ends.source, destination=ends.destination,
+        source=ends.source,
+        destination=ends.destination,
         source_port=ends.source_port if has_ports else None,
         destination_port=ends.destination_port if has_ports else None,
-        icmp_id=identifier, icmp_type=kind, icmp_code=code, packets=ends.packets, bytes=ends.octets,
-    )  # fmt: skip
+        icmp_id=identifier,
+        icmp_type=kind,
+        icmp_code=code,
+        packets=ends.packets,
+        bytes=ends.octets,
+    )
 
 
 def connection_view(user: ZoneUser, entry: Connection) -> ConnectionView:
     return ConnectionView(
-        topology=user.stored.topology.name, tenant=user.tenant, network=user.network,
-        entity=Section.INTERFACES.id(user.end), interface=user.end, direction=user.direction(entry),
-        protocol=entry.protocol, original=_ends_view(entry.original, entry.protocol),
-        reply=_ends_view(entry.reply, entry.protocol), state=entry.state, timeout=entry.timeout,
-        zone=entry.zone, mark=entry.mark, labels=hex(entry.labels), denied=bool(entry.mark & ENDED),
-        acls=user.acls, router=user.router, source=user.source,
-    )  # fmt: skip
+        topology=user.stored.topology.name,
+        tenant=user.tenant,
+        network=user.network,
+        entity=Section.INTERFACES.id(user.end),
+        interface=user.end,
+        direction=user.direction(entry),
+        protocol=entry.protocol,
+        original=_ends_view(entry.original, entry.protocol),
+        reply=_ends_view(entry.reply, entry.protocol),
+        state=entry.state,
+        timeout=entry.timeout,
+        zone=entry.zone,
+        mark=entry.mark,
+        labels=hex(entry.labels),
+        denied=bool(entry.mark & ENDED),
+        acls=user.acls,
+        router=user.router,
+        source=user.source,
+    )
 
 
 InterfaceConnection = tuple[str, ZoneUser, Connection]

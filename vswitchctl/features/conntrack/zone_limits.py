@@ -109,8 +109,10 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
         for owner in full.keys() - self._full:
             LOG.warning(
                 "%s has reached its limit of %d connections, so new connections are not tracked",
-                owner.entity, full[owner], extra=about(owner),
-            )  # fmt: skip
+                owner.entity,
+                full[owner],
+                extra=about(owner),
+            )
         self._full = set(full)
 
 

@@ -80,9 +80,13 @@ def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
     for owner, network in list_desired_libvirt_networks(plan.host, stored).items():
         if network.uuid in defined_uuids:
             yield ChangeView(
-                action="remove", kind=KIND, name=network.name, entity=owner.entity,
-                reason="no longer declared", source=stored.source(owner.entity),
-            )  # fmt: skip
+                action="remove",
+                kind=KIND,
+                name=network.name,
+                entity=owner.entity,
+                reason="no longer declared",
+                source=stored.source(owner.entity),
+            )
 
 
 def renumbered_interfaces(change: HostChange) -> Iterator[InterruptionView]:

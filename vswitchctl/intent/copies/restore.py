@@ -192,9 +192,14 @@ class _Plan:
             {name: row[name] for name in columns} for row in self._current[MEMBER].values() if row["network"]
         ]
         yield {
-            "op": "wait", "table": MEMBER, "timeout": 0, "where": [["network", "!=", ""]],
-            "columns": columns, "until": "==", "rows": nics,
-        }  # fmt: skip
+            "op": "wait",
+            "table": MEMBER,
+            "timeout": 0,
+            "where": [["network", "!=", ""]],
+            "columns": columns,
+            "until": "==",
+            "rows": nics,
+        }
         last = max((row["number"] for row in self._current[WRITE_LOG].values()), default=0)
         yield {"op": "insert", "table": WRITE_LOG, "row": {"number": last + 1}}  # See `write_log.py`.
 

@@ -25,9 +25,14 @@ def delete_rows(table: str, **columns: object) -> Operation:
 def guard_column(table: str, column: str, values: Collection[object], **columns: object) -> Operation:
     """Return an operation that aborts the transaction unless the matching rows have exactly these values."""
     return {
-        "op": "wait", "table": table, "timeout": 0, "where": _where(**columns),
-        "columns": [column], "until": "==", "rows": [{column: value} for value in set(values)],
-    }  # fmt: skip
+        "op": "wait",
+        "table": table,
+        "timeout": 0,
+        "where": _where(**columns),
+        "columns": [column],
+        "until": "==",
+        "rows": [{column: value} for value in set(values)],
+    }
 
 
 def _end_last_assignment(topology: str, node: str, moves: Collection[Move]) -> Iterator[Operation]:

@@ -77,9 +77,14 @@ class Note(NamedTuple):
         The table's columns are named for NICs, so their names do not describe what a note stores in them.
         """
         row = {
-            "host": self.host, "topology": self.topology, "problem": self.kind, "name": self.domain,
-            "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host, "since": self.since,
-        }  # fmt: skip
+            "host": self.host,
+            "topology": self.topology,
+            "problem": self.kind,
+            "name": self.domain,
+            "domain": f"{self.topology} {self.subject}",
+            "portgroup": self.other_host,
+            "since": self.since,
+        }
         row_id = {"uuid": str(_lock_id(f"{self.topology} {self.subject}"))} if self.kind == LOCK else {}
         return {"op": "insert", "table": MEMBER, "row": row, **row_id}
 

@@ -132,9 +132,12 @@ def start_confirmation_operations(
         refuse_unconfirmed(waiting)  # The history is too short to roll back one more change.
     until = int((time.time() + seconds) * 1000)
     row = {
-        "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
+        "topology": fresh.topology,
+        "generation": fresh.generation,
+        "back": back,
+        "host": fresh.host,
         "until": until,
-    }  # fmt: skip
+    }
     timer = RollbackTimer(seconds, boot_id(), since_boot() + seconds)
     record = json.dumps({"until": until, **timer._asdict()})
     timer_row = {"kind": ROLLBACK_TIMER, "name": fresh.topology, "record": record}

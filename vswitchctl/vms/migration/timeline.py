@@ -115,9 +115,7 @@ def _with_failure(record: MigrationView, outcome: Outcome, reason: str) -> Migra
 
 def migration_events(former: MigrationView | None, after: MigrationView) -> Iterator[NewEvent]:
     """Compare two versions of a migration record, and yield an event for each new step or failure."""
-    fields = {
-        "migration": after.id, "domain": after.domain, "from": after.from_host, "to": after.to_host
-    }  # fmt: skip
+    fields = {"migration": after.id, "domain": after.domain, "from": after.from_host, "to": after.to_host}
     former_steps = () if former is None else former.steps
     new_steps = [step for step in after.steps if step not in former_steps]
     for new_step in new_steps:
@@ -130,15 +128,21 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
             f"the migration of {after.domain} reached this step {new_step.at_ms} ms after its start: {text}"
         )
         yield NewEvent(
-            PHASE_EVENT_KINDS[new_step.phase], message, after.topology, after.entity,
+            PHASE_EVENT_KINDS[new_step.phase],
+            message,
+            after.topology,
+            after.entity,
             {**fields, "step": new_step.step.value, "ms": new_step.at_ms},
-        )  # fmt: skip
+        )
     if after.reason and (former is None or not former.reason):
         message = (
             f"the migration of {after.domain} from host {after.from_host} to host {after.to_host} failed: "
             f"{after.reason}"
         )
         yield NewEvent(
-            EventKind.MIGRATION_FAILED, message, after.topology, after.entity,
+            EventKind.MIGRATION_FAILED,
+            message,
+            after.topology,
+            after.entity,
             {**fields, "outcome": after.outcome.value},
-        )  # fmt: skip
+        )

@@ -148,8 +148,10 @@ def test_drift(compiled: tuple[HostNames, DesiredState]) -> None:
     there |= {stale: desired[keys[2]], b"\xfa\0\x05": bytes(len(desired[keys[2]]))}
     found = find_drift(desired, (with_zero_counters(*item) for item in there.items()))
     assert {flow.key: drift for flow, drift in found} == {
-        keys[0]: "missing", keys[1]: "differs", stale: "stale",
-    }  # fmt: skip
+        keys[0]: "missing",
+        keys[1]: "differs",
+        stale: "stale",
+    }
     assert not list(find_drift(desired, (with_zero_counters(*item) for item in desired.items())))
 
 

@@ -76,8 +76,10 @@ def test_a_zone_is_asked_for_by_itself_and_what_is_of_no_other_is_left_out(compi
     switch = Switch(compiled[0])
     views = switch.find()
     assert [(view.protocol, view.direction, view.denied) for view in views] == [
-        ("icmpv6", "", False), ("tcp", "in", False), ("udp", "out", True),
-    ]  # fmt: skip
+        ("icmpv6", "", False),
+        ("tcp", "in", False),
+        ("udp", "out", True),
+    ]
     assert switch.asked == [("dpctl/dump-conntrack", "-s", "netdev@ovs-netdev", f"zone={switch.zone}")], (
         "one table, one zone"
     )
@@ -163,9 +165,12 @@ def test_an_empty_filter_flushes_nothing(compiled: Compiled, name: str, others: 
 def learned(names: HostNames, mac: int, network: str, port: int) -> CountedFlow:
     """As a switch tells of what it learned."""
     one = flow(
-        L2_LEARNED, 10, {NETWORK: names.intent["office"].tags[network], ETH_DST: mac}, [load(OUT_PORT, port)],
+        L2_LEARNED,
+        10,
+        {NETWORK: names.intent["office"].tags[network], ETH_DST: mac},
+        [load(OUT_PORT, port)],
         cookie=cookie(Owner("office", "links/x"), LEARNED_RULE),
-    )  # fmt: skip
+    )
     return CountedFlow(one.key, one.value, 5, 500, 12.5)
 
 
@@ -180,7 +185,7 @@ def test_macs_are_where_they_are_attached_and_where_they_were_learned(compiled: 
             learned(names, 0x0200000000AB, "red-web", 99),
         ],
         "br-b": [],
-    }  # fmt: skip
+    }
 
     def find(**asked: object) -> list[tuple[str, str, str, str]]:
         views = mac_views(names, MacQuery(**asked), told.__getitem__, dict)  # type: ignore[arg-type]
@@ -223,9 +228,12 @@ def test_ten_times_the_declared_macs_take_about_ten_times_the_work() -> None:
 def test_every_slot_of_a_meter_has_its_word() -> None:
     """The app numbers them; here they are named in that order."""
     slots = {
-        qos.RATE_FROM: ("out", "rate"), qos.PACKETS_FROM: ("out", "packets"), qos.RATE_TO: ("in", "rate"),
-        qos.PACKETS_TO: ("in", "packets"), storm_control.BROADCAST_SLOT: ("out", "broadcast"),
+        qos.RATE_FROM: ("out", "rate"),
+        qos.PACKETS_FROM: ("out", "packets"),
+        qos.RATE_TO: ("in", "rate"),
+        qos.PACKETS_TO: ("in", "packets"),
+        storm_control.BROADCAST_SLOT: ("out", "broadcast"),
         storm_control.MULTICAST_SLOT: ("out", "multicast"),
         storm_control.UNKNOWN_UNICAST_SLOT: ("out", "unknown-unicast"),
-    }  # fmt: skip
+    }
     assert dict(enumerate(METER_SLOT_KINDS)) == slots

@@ -30,8 +30,12 @@ def test_events_are_numbered_and_read_after_a_number() -> None:
     assert (batch.last, batch.more) == (3, False)
     first = batch.events[0]
     assert (first.kind, first.topology, first.entity, first.message, first.fields) == (
-        "port.plugged", "t", "links/a--b", "a port was plugged", {"port": "p"}
-    )  # fmt: skip
+        "port.plugged",
+        "t",
+        "links/a--b",
+        "a port was plugged",
+        {"port": "p"},
+    )
     assert EventView.model_validate_json(first.line) == first
     assert journal.after(3).events == ()
     assert numbers(journal.after(99).events) == [1, 2, 3], "a number that was not reached: from the beginning"
@@ -81,8 +85,12 @@ def test_lines_of_acls_push_out_nothing_else() -> None:
     journal.record(FOUND, *[LINE] * 7, FOUND)
     batch = journal.after(0)
     assert [(event.number, event.kind) for event in batch.events] == [
-        (6, "events.lost"), (1, "drift.found"), (7, "acl.log"), (8, "acl.log"), (9, "drift.found")
-    ]  # fmt: skip
+        (6, "events.lost"),
+        (1, "drift.found"),
+        (7, "acl.log"),
+        (8, "acl.log"),
+        (9, "drift.found"),
+    ]
     drift = journal.after(0, EventFilter(frozenset({"drift"})))
     assert numbers(drift.events) == [1, 9], "nothing of drift is gone, so nothing is said to be"
     lines = journal.after(0, EventFilter(frozenset({"acl.log"})))

@@ -40,8 +40,11 @@ def test_the_last_rule_of_a_direction_has_the_counters_of_the_default_deny() -> 
     views = acl_views(Stored(lan({"a": [IN, OUT, IN], "b": [IN]}), 1, {}, {}), counts)
     of_two_hosts = [view.plus(view) for view in views]
     assert [(view.default_deny_packets, view.default_deny_bytes) for view in of_two_hosts] == [
-        (0, 0), (2, 120), (6, 360), (0, 0),
-    ]  # fmt: skip
+        (0, 0),
+        (2, 120),
+        (6, 360),
+        (0, 0),
+    ]
 
 
 def test_each_rule_has_what_hit_it_by_its_cookie() -> None:

@@ -52,9 +52,19 @@ def site() -> Stored:
 
 def member(**changes: Any) -> JoinedNic:
     values: dict[str, Any] = {
-        "host": "hv1", "topology": "site", "network": "web", "portgroup": "", "domain": "u-1", "name": "vm1",
-        "mac": MAC, "problem": "", "ip": "10.1.0.5/24", "zone": 65535, "meter": 16383, "since": 1,
-    }  # fmt: skip
+        "host": "hv1",
+        "topology": "site",
+        "network": "web",
+        "portgroup": "",
+        "domain": "u-1",
+        "name": "vm1",
+        "mac": MAC,
+        "problem": "",
+        "ip": "10.1.0.5/24",
+        "zone": 65535,
+        "meter": 16383,
+        "since": 1,
+    }
     return JoinedNic(**values | changes)
 
 
@@ -116,8 +126,9 @@ def test_a_nic_joins_by_the_name_that_is_ours() -> None:
     stored = site()
     wanted = list_desired_libvirt_networks("hv1", stored)
     assert {owner.entity: one.name for owner, one in wanted.items()} == {
-        "networks/web": "web", "networks/dmz": "shop-dmz",
-    }  # fmt: skip
+        "networks/web": "web",
+        "networks/dmz": "shop-dmz",
+    }
     nic = DomainInterface(MAC, "network", source="web", portgroup="fw")
     (found,) = joining_nics(wanted, libvirt(nic), [stored.topology])
     assert (found.topology, found.network, found.portgroup, found.name) == ("site", "web", "fw", "vm-1")

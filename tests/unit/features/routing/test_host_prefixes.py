@@ -30,9 +30,11 @@ def test_its_gateway_is_on_the_link_and_the_rest_behind_it() -> None:
     found = document("10.1.0.11/32", "fd00:1::11/128")
     assert not found.findings
     assert routes(found) == {
-        ("10.1.0.1/32", "", "eth0"), ("0.0.0.0/0", "10.1.0.1", ""),
-        ("fd00:1::1/128", "", "eth0"), ("::/0", "fd00:1::1", ""),
-    }  # fmt: skip
+        ("10.1.0.1/32", "", "eth0"),
+        ("0.0.0.0/0", "10.1.0.1", ""),
+        ("fd00:1::1/128", "", "eth0"),
+        ("::/0", "fd00:1::1", ""),
+    }
 
 
 @pytest.mark.parametrize("addresses", [("10.1.0.11/24",), ("10.1.0.11/24", "10.1.0.100/32")])

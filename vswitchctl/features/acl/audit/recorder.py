@@ -218,9 +218,11 @@ class Recorder(Worker, Watcher):
                     continue  # The reconcile loop is about to delete these entries.
                 if mark not in self._records:
                     self._records[mark] = Record(
-                        topology=holder.owner.topology, interface=holder.interface, is_joined=is_joined,
+                        topology=holder.owner.topology,
+                        interface=holder.interface,
+                        is_joined=is_joined,
                         holder=holder.identity,
-                    )  # fmt: skip
+                    )
             if mark in self._records and self._records[mark].add(bridge, flows, requested, received):
                 self._unsaved.add(mark)
             if mark not in audited:
