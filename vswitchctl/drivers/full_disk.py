@@ -75,7 +75,8 @@ def explain_failed_write(error: Mapping[str, Any], *, is_local: bool) -> DiskFau
     this host.
     """
     file, _, failure = str(error.get("details")).rpartition(": ")
-    if failure not in ("write failed", "fsync failed"):
+    # After a failed write, the server begins each later one by truncating the file (ovsdb_log_truncate).
+    if not failure.startswith(("write failed", "fsync failed", "cannot truncate")):
         return None
     text = error.get("io-error", "unknown error")
     number = next((number for number in errno.errorcode if os.strerror(number) == text), None)
