@@ -6,6 +6,8 @@ import shlex
 import pytest
 
 from tests.support.commands import run
+from tests.support.database.cluster_hosts import hosts, unite
+from tests.support.waiting import until
 from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.drivers.processes.damaged_intent import DamagedDatabase
 from vswitchctl.drivers.processes.database_copy import (
@@ -140,6 +142,33 @@ def test_a_running_server_replaces_a_damaged_file_before_it_stops(server):
     server.down()
     server.up()
     assert topologies(server) == NAMES
+
+
+def test_a_member_gets_its_lost_changes_from_the_others():
+    with hosts(3) as members:
+        unite(*members)
+        founder, second, third = members
+        for name in sorted(NAMES):
+            row = {"name": name, "generation": 1, "revision": 1}
+            transact(founder.remote, DATABASE, [{"op": "insert", "table": "Topology", "row": row}])
+        for member in (founder, second):
+            server = IntentServer(member.settings)
+            until(lambda server=server: topologies(server) == NAMES, "the member has the changes")
+            server.down()
+            server.file.write_bytes(
+                flipped(server.file.read_bytes(), server.file.read_bytes().index(b"second"))
+            )
+            server.up()
+            until(lambda server=server: topologies(server) == NAMES, "the others have sent the changes")
+            assert len(list(server.file.parent.glob("backups/intent.db.damaged-*"))) == 1
+
+        server = IntentServer(third.settings)
+        server.down()
+        server.file.unlink()
+        with pytest.raises(DamagedDatabase, match=r"is missing.*db join --replace"):
+            server.up()
+        third.db.join(third.address, [founder.address], replace=True)
+        assert topologies(server) == NAMES
 
 
 def test_the_private_switch_starts_after_a_torn_write_but_not_after_damage(settings, host_ns):

@@ -113,6 +113,7 @@ def _suggest_for_member(file: Path, damage: Damage, mark: StoredMark) -> str:
         cut = shell_command(f"truncate --size {damage.records.intact_size}", file)
         forget = shell_command("rm -f", mark.path)
         ways.append(f"The only member can also go on without the missing changes: {cut} && {forget}")
+        ways.append("Never do that if the cluster has other members, because it can split the cluster")
     ways.append(f"The daily backups are in {file.parent / BACKUPS_DIRECTORY}")
     return ". ".join(ways)
 
