@@ -84,7 +84,7 @@ def neighbour_advertisement(sender: Station, *, router: bool) -> bytes:
 
 
 def last_router_advertisement(sender: Station) -> bytes:
-    """Return an advertisement which says that the sender is no default router (RFC 4861 section 6.2.5)."""
+    """Return an advertisement which says that the sender is not a default router (RFC 4861 section 6.2.5)."""
     return _discovery_frame(sender, _ALL_NODES, icmpv6.ND_ROUTER_ADVERT, icmpv6.nd_router_advert(rou_l=0))
 
 

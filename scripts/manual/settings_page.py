@@ -11,8 +11,8 @@ from vswitchctl.settings import Settings
 
 INTRODUCTION = f"""\
 The daemon and all commands read their settings from `{FILE}`. Write one `NAME = VALUE` on each line
-of this file. A line that begins with `#` is a comment. A path must begin with `/`, but those of the commands
-may also begin with `~`. After you change a setting of the daemon, run `vswitchctl restart`.
+of this file. A line that begins with `#` is a comment. A path must be absolute, but `token_file` and
+`ca_file` may begin with `~`. After you change a setting of the daemon, run `vswitchctl restart`.
 
 An environment variable overrides a setting in the file. The name of the variable is `{PREFIX}` followed by
 the name of the setting in capital letters, such as `{PREFIX}LOG_LEVEL`. To read the settings from another

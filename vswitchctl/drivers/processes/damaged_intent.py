@@ -1,4 +1,4 @@
-"""Refuse a damaged intent database, and explain what may be lost and how to go on."""
+"""Refuse a damaged intent database, and explain what may be lost and how to recover."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX_NAMES: Final = 5
 
 
 class DamagedDatabase(UserError):
-    """The intent database has lost changes, so only the user can decide from which state the host goes on."""
+    """The intent database has lost changes, so the user must choose the state to restore."""
 
 
 def is_member_log(damage: Damage, mark: StoredMark) -> bool:
