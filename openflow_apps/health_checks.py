@@ -19,7 +19,7 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import in_port, load, move, output, set_field
+from vswitchctl.pipeline.actions import apart, in_port, load, move, output, resubmit, set_field
 from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
@@ -82,22 +82,31 @@ class ProbePort(NamedTuple):
     number: int
 
 
-class ProbedTarget(NamedTuple):
-    """A checked TCP port, as seen from one bridge.
+class Holder(NamedTuple):
+    """An interface that may have the address of a target, as seen from one bridge.
 
-    - `ofport` leads towards the target. It is None if the target is not connected.
-    - `edge_ofport` leads to the target without crossing another Open vSwitch bridge. It differs from
-      `ofport` while the target migrates to or from this bridge.
+    - `ofport` leads towards the interface. It is None if the interface is not connected.
+    - `edge_ofport` leads to it without crossing another Open vSwitch bridge. It differs from `ofport` while
+      the interface migrates to or from this bridge.
+    """
+
+    mac: int
+    ofport: int | None
+    edge_ofport: int | None
+
+
+class ProbedTarget(NamedTuple):
+    """A checked TCP port.
+
+    - `holders` has one interface, or all that share a virtual IP. Each gets a copy of a probe.
     - `prober` is None unless this bridge can send probes.
     """
 
     network: ProbedNetwork
-    mac: int
     address: int
     port: int
     gateway: int
-    ofport: int | None
-    edge_ofport: int | None
+    holders: tuple[Holder, ...]
     prober: ProbePort | None
 
 
@@ -167,7 +176,6 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
     probe: Match = {
         **to_target,
         NETWORK: network.tag,
-        f.ETH_DST: target.mac,
         f.IPV4_SRC: target.gateway,
         f.TCP_SRC: _ANY_PROBE_PORT,
     }
@@ -179,20 +187,22 @@ def _target_flows(target: ProbedTarget) -> Iterator[Flow]:
         f.IPV4_DST: target.gateway,
         f.TCP_DST: _ANY_PROBE_PORT,
     }
-    if target.ofport is not None:
-        yield flow(CHECK_TO, KNOWN, probe, [load(OUT_PORT, target.ofport)], QOS_TO, cookie=flow_cookie)
-    if target.edge_ofport is not None:
-        from_target: Match = {**reply, f.IN_PORT: target.edge_ofport}
+    for mac, ofport, edge_ofport in target.holders:
+        to_holder: Match = {**probe, f.ETH_DST: mac}
+        if ofport is not None:
+            yield flow(CHECK_TO, KNOWN, to_holder, [load(OUT_PORT, ofport)], QOS_TO, cookie=flow_cookie)
+        if ofport is not None and edge_ofport is not None and ofport != edge_ofport:
+            # The holder is migrating. Deliver a probe locally if the other bridge has passed it here.
+            relayed: Match = {**to_holder, f.IN_PORT: ofport}
+            yield flow(
+                CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, edge_ofport)], QOS_TO, cookie=flow_cookie
+            )
+    for edge_ofport in {holder.edge_ofport for holder in target.holders if holder.edge_ofport is not None}:
+        from_target: Match = {**reply, f.IN_PORT: edge_ofport}
         yield flow(CT_FROM, DIVERTED, from_target, goto=CHECK_FROM, cookie=flow_cookie)
         # Address the reply to the probing bridge, whose number is part of the reply's destination port.
         actions = [set_field(f.ETH_DST, network.first_mac), move(_NUMBER_IN_PORT, _NUMBER_IN_MAC)]
         yield flow(CHECK_FROM, REPLY, from_target, actions, CHECK_TO, cookie=flow_cookie)
-        if target.ofport is not None and target.ofport != target.edge_ofport:
-            # The target is migrating. Deliver a probe locally if the other bridge has passed it here.
-            relayed: Match = {**probe, f.IN_PORT: target.ofport}
-            yield flow(
-                CHECK_TO, KNOWN + 1, relayed, [load(OUT_PORT, target.edge_ofport)], QOS_TO, cookie=flow_cookie
-            )
     if target.prober is not None:
         yield from _prober_flows(target, target.prober, to_target, reply, flow_cookie)
 
@@ -207,10 +217,13 @@ def _prober_flows(
     send_as_gateway = [
         load(NETWORK, network.tag),
         set_field(f.ETH_SRC, prober_mac),
-        set_field(f.ETH_DST, target.mac),
         set_field(f.IPV4_SRC, target.gateway),
     ]
-    yield flow(CHECK_FROM, NAMESPACE, from_namespace, send_as_gateway, CHECK_TO, cookie=flow_cookie)
+    if target.holders:
+        *others, last = target.holders
+        copies = [apart(set_field(f.ETH_DST, other.mac), resubmit(CHECK_TO)) for other in others]
+        actions = [*send_as_gateway, *copies, set_field(f.ETH_DST, last.mac)]
+        yield flow(CHECK_FROM, NAMESPACE, from_namespace, actions, CHECK_TO, cookie=flow_cookie)
     deliver_to_namespace = [
         set_field(f.ETH_DST, NAMESPACE_MAC),
         set_field(f.IPV4_DST, int(NAMESPACE_ADDRESS)),

@@ -52,6 +52,7 @@ from vswitchctl.model.document.nat import (
     Range,
 )
 from vswitchctl.model.flow import Flow
+from vswitchctl.model.open_networks import Origin
 from vswitchctl.model.switch import NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
@@ -66,7 +67,7 @@ from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.punt import Answer, Opcode
-from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, ROUTER
+from vswitchctl.pipeline.registers import NETWORK, ORIGIN, OUT_PORT, ROUTER
 from vswitchctl.pipeline.tables import (
     CT_TO,
     L2_LOOKUP,
@@ -176,7 +177,7 @@ _TO_NEXT_HOP = {
 }
 _IN_EXISTING = Template(NAT_IN, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_IN_DONE, commit=False))
 _IN_FAILED = Template(NAT_IN_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
-_IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
+_IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, [load(ORIGIN, Origin.NAT)], goto=ROUTE)
 
 
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:

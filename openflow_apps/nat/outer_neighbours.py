@@ -11,7 +11,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request
-from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, learn_mac
+from openflow_apps.routing.next_hop import MAX_NEIGHBOURS, REACHABLE, STALE, UNKNOWN, learn_mac
 from openflow_apps.switching.arp_nd import BROADCAST
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, Switch, SwitchNat, SwitchRouter
@@ -42,9 +42,6 @@ from vswitchctl.pipeline.tables import (
     OUTER_KNOWN,
     OUTER_LEARNED,
 )
-
-MAX_NEIGHBOURS = 4096
-"""The guaranteed number of entries in a bridge's ARP cache for each NAT outside network."""
 
 # The priorities of the flows that deliver packets to a NAT router's outside subnet.
 # The flows are in table nat_out_done. They override the default forwarding to the next hop, but not the flows

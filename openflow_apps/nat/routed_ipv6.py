@@ -11,12 +11,13 @@ from openflow_apps.routing.app import EXPIRED, PREFIX, REPORT_OVERSIZED
 from openflow_apps.routing.next_hop import address_words
 from vswitchctl.model.document.nat import INSIDE_SOURCE_RULE
 from vswitchctl.model.flow import Flow
+from vswitchctl.model.open_networks import Origin
 from vswitchctl.model.switch import SwitchNat, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import load, resubmit
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
-from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, ROUTER
+from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, ORIGIN, ROUTER
 from vswitchctl.pipeline.tables import ROUTE
 
 INSIDE_SOURCE = EXPIRED + 1
@@ -30,7 +31,8 @@ def routed_ipv6_flows(router: SwitchNat, inner: SwitchRouter, outer: SwitchRoute
         host_bits = 128 - length
         prefix = address, (1 << 128) - (1 << host_bits)
         match: Match = {ROUTER: router.outer, f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IPV6_DST: prefix}
-        yield flow(ROUTE, PREFIX + length, match, [load(ROUTER, router.router), resubmit(ROUTE)], cookie=mark)
+        actions = [load(ROUTER, router.router), load(ORIGIN, Origin.LAN), resubmit(ROUTE)]
+        yield flow(ROUTE, PREFIX + length, match, actions, cookie=mark)
         forged: Match = {
             ROUTER: router.router,
             NETWORK: router.tag,

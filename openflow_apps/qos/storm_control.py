@@ -74,6 +74,11 @@ def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
         yield _UNKNOWN(flow_cookie, port=port, meter=meter_id(limits.number, UNKNOWN_UNICAST_SLOT))
 
 
+def group_meter(limits: PortLimits) -> int:
+    """Return the meter for the multicast frames that the switch itself makes of a port's frames."""
+    return meter_id(limits.number, BROADCAST_SLOT if limits.multicast is None else MULTICAST_SLOT)
+
+
 def port_meters(limits: PortLimits) -> Iterator[Meter]:
     """Yield the storm control meters of one port."""
     by_slot = (

@@ -14,7 +14,7 @@ from ipaddress import ip_network
 
 from openflow_apps.acl.gateway_ping import clear_connection_state
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
-from openflow_apps.routing import next_hop
+from openflow_apps.routing import next_hop, undeclared
 from openflow_apps.routing.floating import floating_flows, floating_known_flows, load_virtual_ip
 from openflow_apps.routing.neighbours import neighbour_parts
 from openflow_apps.routing.next_hop import address_words, learn_and_reply_template, learning_flows
@@ -22,6 +22,7 @@ from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
 from vswitchctl.model.document.acl import ND_TYPES
 from vswitchctl.model.flow import Flow
+from vswitchctl.model.open_networks import OPEN_NETWORKS
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, NextHopProbe, RoutedNetwork, Switch, SwitchRouter
 from vswitchctl.pipeline import fields as f
@@ -389,7 +390,7 @@ class Routing(BuiltFromParts):
         FLOATING_LEARNED,
         FLOATING_KNOWN,
     )
-    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes")
+    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes", "features")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.TIME_EXCEEDED: time_exceeded,
@@ -403,7 +404,7 @@ class Routing(BuiltFromParts):
         if switch.networks or switch.routers:
             yield Part("shared", (switch.owner, bool(switch.routers)), _shared_flows)
         yield Part("next hops", (switch.next_hops, switch.next_hop_probes), _next_hop_flows)
-        if any(router.floating for router in switch.routers):
+        if OPEN_NETWORKS in switch.features or any(router.floating for router in switch.routers):
             yield Part("virtual IPs", (switch.owner,), floating_known_flows)
         yield Parts(switch.routers, _router_part)
         yield neighbour_parts(switch.routers)
@@ -441,5 +442,5 @@ def _router_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 APP = Routing()
 
-APPS = [APP, next_hop.APP]
-"""The apps for routing and for next hop resolution, which can be recompiled independently."""
+APPS = [APP, next_hop.APP, undeclared.APP]
+"""The apps for routing and for the resolution of addresses, which can be recompiled independently."""

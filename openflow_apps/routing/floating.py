@@ -21,7 +21,7 @@ from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, MatchValue, Template, Var, flow
 from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.punt import Opcode, tenant_punt
-from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS, Bits
+from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS, OUT_PORT, Bits
 from vswitchctl.pipeline.tables import (
     FLOATING,
     FLOATING_KNOWN,
@@ -30,6 +30,7 @@ from vswitchctl.pipeline.tables import (
     L2_LEARNING,
     NEIGHBOUR,
     NEXT,
+    Table,
 )
 
 # The priorities of the flows that look up the MAC address of a virtual IP.
@@ -44,7 +45,7 @@ _AFTER_LOOKUP = 100
 UNDECLARED = 90
 """The priority of the fallback flow in table `neighbour`.
 
-If no interface has a packet's destination as its fixed IP address, this flow looks for a matching virtual IP.
+If no interface has a packet's destination as its fixed IP address, this flow looks for a learned address.
 """
 
 # The priorities of the flows that learn the MAC addresses of virtual IPs.
@@ -102,13 +103,17 @@ def _split_into_words(field: Field) -> Iterator[tuple[Bits, Bits]]:
         yield Bits(field, 32 * (count - 1 - number), 32, field.name), word
 
 
-def _learn_actions(fields: _AddressFields) -> list[Action]:
-    address = (copy_spec(word, register) for word, register in _split_into_words(fields.address))
-    key = (copy_spec(fields.ethertype, f.ETH_TYPE), *address)
-    return learn_mac(FLOATING_LEARNED, *key, mac=fields.mac, limit=MAX_LEARNED)
+def learn_address(table: Table, version: int, address: Field, mac: Field, limit: int) -> list[Action]:
+    """Return the actions that store the IP and MAC address in two fields of a packet for `lookup_flow`."""
+    words = (copy_spec(word, register) for word, register in _split_into_words(address))
+    key = (copy_spec(_VERSIONS[version].ethertype, f.ETH_TYPE), *words)
+    return learn_mac(table, *key, mac=mac, limit=limit)
 
 
-_LEARNING = {version: _learn_actions(fields) for version, fields in _VERSIONS.items()}
+_LEARNING = {
+    version: learn_address(FLOATING_LEARNED, version, fields.address, fields.mac, MAX_LEARNED)
+    for version, fields in _VERSIONS.items()
+}
 
 _NEIGHBOUR = {
     version: Template(
@@ -142,11 +147,17 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
     network_owners = {network.tag: network.owner for network in router.networks}
     tags_and_versions = {(floating_range.tag, floating_range.version) for floating_range in router.floating}
     for tag, version in sorted(tags_and_versions):
-        yield _NEIGHBOUR[version](cookie(network_owners[tag]), network=tag)
+        yield fallback_flow(network_owners[tag], tag, version)
     for floating_range in router.floating:
-        yield _lookup_flow(floating_range)
+        priority = RANGE if floating_range.mac is None else DECLARED
+        yield lookup_flow(floating_range, priority, FLOATING_LEARNED)
     for source in router.sources:
         yield from source_flows(source)
+
+
+def fallback_flow(owner: Owner, tag: int, version: int) -> Flow:
+    """Return the flow that passes a packet to table floating if no interface has its destination address."""
+    return _NEIGHBOUR[version](cookie(owner), network=tag)
 
 
 def load_virtual_ip(version: int, address: int) -> list[Action]:
@@ -160,37 +171,33 @@ def _load_address(registers: tuple[Bits, ...], version: int, address: int) -> li
     return [load(register, values[register.name]) for register in registers if register.name in values]
 
 
-def _prefix_mask(field: Field, length: int) -> int:
+def prefix_mask(field: Field, length: int) -> int:
     return (1 << field.bits) - (1 << (field.bits - length))
 
 
-def _match_next_hop(version: int, prefix: tuple[int, int]) -> Match:
+def match_next_hop(tag: int, version: int, prefix: tuple[int, int]) -> Match:
     """Match the next hop's address, which is split across 32-bit registers, against a prefix."""
     address, length = prefix
-    masks = address_words(NEXT_HOP_WORDS, version, _prefix_mask(_VERSIONS[version].destination, length))
+    masks = address_words(NEXT_HOP_WORDS, version, prefix_mask(_VERSIONS[version].destination, length))
     values = address_words(NEXT_HOP_WORDS, version, address)
-    match: dict[Field | Bits, MatchValue] = {}
+    match: dict[Field | Bits, MatchValue] = {NETWORK: tag, f.ETH_TYPE: _VERSIONS[version].ethertype}
     for register in NEXT_HOP_WORDS:
         if masks.get(register.name):  # Skip the registers that the prefix does not reach.
             match[register] = values[register.name], masks[register.name]
     return match
 
 
-def _lookup_flow(floating_range: FloatingRange) -> Flow:
-    """Return the flow that looks up the MAC address of any virtual IP in the given range.
+def lookup_flow(floating_range: FloatingRange, priority: int, learned: Table, *marks: Action) -> Flow:
+    """Return the flow that looks up the MAC address for any address of a range in the table `learned`.
 
     A learned MAC address overrides the MAC address in the topology.
     """
-    match: dict[Field | Bits, MatchValue] = {
-        NETWORK: floating_range.tag,
-        f.ETH_TYPE: _VERSIONS[floating_range.version].ethertype,
-        **_match_next_hop(floating_range.version, floating_range.prefix),
-    }
+    match = match_next_hop(floating_range.tag, floating_range.version, floating_range.prefix)
     actions = _load_address(GATEWAY_WORDS, floating_range.version, floating_range.gateway)
     if floating_range.mac is not None:
         actions += [set_field(f.ETH_DST, floating_range.mac), load(NEXT_HOP_MAC, STALE)]
-    priority = RANGE if floating_range.mac is None else DECLARED
-    actions.append(resubmit(FLOATING_LEARNED))
+    # Hairpin NAT has already chosen an uplink, which would prevent the flooding of the request.
+    actions += [*marks, load(OUT_PORT, 0), resubmit(learned)]
     return flow(FLOATING, priority, match, actions, FLOATING_KNOWN, cookie=cookie(floating_range.owner))
 
 
@@ -201,7 +208,7 @@ def source_flows(source: FloatingSource) -> Iterator[Flow]:
     announced: Match = {
         NETWORK: source.tag,
         **fields.announcement,
-        fields.address: (address, _prefix_mask(fields.address, length)),
+        fields.address: (address, prefix_mask(fields.address, length)),
         fields.mac: source.mac,
     }
     # The flows that are learned from one MAC address in one network share a cookie.

@@ -39,6 +39,9 @@ from vswitchctl.pipeline.tables import (
 REACHABLE_TIMEOUT = 30
 UNUSED_MAC_TIMEOUT = 14400
 
+MAX_NEIGHBOURS = 4096
+"""The number of undeclared machines in one network for which a bridge is certain to have room."""
+
 
 # The states of a next hop's entry in the neighbour cache.
 # Each value is also a flow priority, so a reachable entry overrides a stale entry.
@@ -231,7 +234,7 @@ def _read_address(packet: PacketIn, words: tuple[Bits, ...], version: int) -> by
 def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     """Send an ARP or ND request from the gateway to find a next hop's MAC address.
 
-    A request for a virtual IP is flooded. Other requests leave through one uplink.
+    A request for a next hop behind an uplink leaves through that uplink. Other requests are flooded.
     """
     version = version_of(packet.data)
     if version is None:

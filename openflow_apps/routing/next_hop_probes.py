@@ -20,7 +20,7 @@ from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, GATEWAY, OUTPUT
 
-COUNTED = 92
+COUNTED = 93
 """The priority of the flows that count a next hop's replies to liveness probes.
 
 In table gateway, these flows override the flow that drops unhandled frames.

@@ -5,14 +5,15 @@ The app fills tables classify, l2_lookup, flood and output. A frame that matches
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, replace
 from functools import cache
 
 from openflow_apps.switching.ports import bond_flows, port_flows, underlay_flows
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
+    SERVICE,
     KnownMac,
     NextHop,
     SentOn,
@@ -29,7 +30,7 @@ from vswitchctl.pipeline.actions import (
 )
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.encode import MatchValue, Template, TemplateSet, Var, flow
+from vswitchctl.pipeline.encode import Match, MatchValue, Template, TemplateSet, Var, flow
 from vswitchctl.pipeline.fields import (
     ETH_DST,
     GROUP_BIT,
@@ -60,11 +61,12 @@ from vswitchctl.runtime.memo import function_cache
 # The base flow priorities for MAC address lookup and flooding.
 # - `MIGRATING` is for a VM that is arriving, and `SHARED` for an address with several equal paths.
 # - `KNOWN` is for MAC addresses that the topology declares.
-# - `FLOODED` is for broadcast and multicast.
+# - `FLOODED` is for broadcast and multicast, and `NARROWLY_FLOODED` for frames that skip some ports.
 # - `UNKNOWN` is for unknown unicast.
 MIGRATING = 102
 SHARED = 101
 KNOWN = 100
+NARROWLY_FLOODED = 94
 FLOODED = 90
 UNKNOWN = 10
 DEFAULT = 0
@@ -215,16 +217,41 @@ def _copy_layout(next_table: Table) -> tuple[Layout, frozenset[str]]:
 def _network_flows(network: SwitchNetwork, flood_ports: _FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
-    yield from _flood_flows(network, network.flood, flood_ports, mesh=_ANY_ORIGIN)
+    yield from _flooding(FLOOD, network, flood_ports, {})
+
+
+def narrow_flood_part(
+    table: Table, network: SwitchNetwork, ports: Sequence[SwitchPort], receivers: Set[int], frames: Match
+) -> Part:
+    """Return the part that floods the matching `frames` of a table only to the ports among `receivers`."""
+
+    def narrow(numbers: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(filter(receivers.__contains__, numbers))
+
+    split = tuple((mesh, narrow(numbers)) for mesh, numbers in network.split if mesh != SERVICE)
+    narrowed = replace(network, flood=narrow(network.flood), split=split)
+    flood_ports = _collect_flood_ports([port for port in ports if port.ofport in narrowed.flood])
+    return Part((table.name, network.tag), (table, narrowed, flood_ports, frames), _flooding)
+
+
+def _flooding(
+    table: Table, network: SwitchNetwork, flood_ports: _FloodPorts, frames: Match
+) -> Iterator[Flow]:
+    yield from _flood_flows(table, network, network.flood, flood_ports, _ANY_ORIGIN, frames)
     # Frames from a tunnel mesh are flooded to a shorter list of ports.
     for mesh, ports in network.split:
-        yield from _flood_flows(network, ports, flood_ports, mesh)
+        yield from _flood_flows(table, network, ports, flood_ports, mesh, frames)
 
 
 def _flood_flows(
-    network: SwitchNetwork, receivers: tuple[int, ...], flood_ports: _FloodPorts, mesh: int
+    table: Table,
+    network: SwitchNetwork,
+    receivers: tuple[int, ...],
+    flood_ports: _FloodPorts,
+    mesh: int,
+    frames: Match,
 ) -> Iterator[Flow]:
-    """Yield the flows that flood a network's frames to the ports in `receivers`.
+    """Yield the flows that flood a network's frames, or only the matching `frames`, to `receivers`.
 
     Unless `mesh` is `_ANY_ORIGIN`, match only frames from the tunnel mesh with that ID. To avoid duplicates,
     `receivers` must then exclude the tunnels of that mesh (split horizon).
@@ -233,8 +260,8 @@ def _flood_flows(
     """
     from_mesh = mesh != _ANY_ORIGIN
     starts = list(range(0, len(receivers), MAX_PORTS_PER_FLOW))
-    if from_mesh and not receivers:
-        # A mesh needs a flow even without ports, because its frames would otherwise match the general flow.
+    if (from_mesh or frames) and not receivers:
+        # These frames need a flow even without ports, because they would otherwise match the general flow.
         starts = [0]
     for batch, start in enumerate(starts):
         ports = receivers[start : start + MAX_PORTS_PER_FLOW]
@@ -247,17 +274,17 @@ def _flood_flows(
             actions.append(_flood_action(port, flood_ports.next_tables.get(port, OUTPUT), limited))
         if batch < len(starts) - 1:
             # Continue with the flow for the next batch.
-            actions += [load(OUT_PORT, 0), load(FLOOD_PART, batch + 1), resubmit(FLOOD)]
-        match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
+            actions += [load(OUT_PORT, 0), load(FLOOD_PART, batch + 1), resubmit(table)]
+        match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0, **frames}
         # The more specific flow wins: a later batch overrides the first, and a mesh overrides both.
-        priority = FLOODED
+        priority = NARROWLY_FLOODED if frames else FLOODED
         if from_mesh:
             match[MESH] = mesh
             priority += 2
         if batch > 0:
             match[FLOOD_PART] = batch
             priority += 1
-        yield flow(FLOOD, priority, match, actions, cookie=cookie(network.owner))
+        yield flow(table, priority, match, actions, cookie=cookie(network.owner))
 
 
 def send_to_ports(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOut]:

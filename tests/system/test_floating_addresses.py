@@ -71,7 +71,7 @@ def test_clients_follow_an_address_that_is_announced(pair: Stack, version: int) 
 def test_a_holder_that_was_never_heard_is_asked_for(pair: Stack, version: int) -> None:
     address = FLOATING[version]
     said = traced(pair, "far", address)
-    assert said["delivered"] and said["back"] is None
+    assert (said["forth"]["verdict"], said["back"]) == ("unknown", None)
     assert said["sentence"] == (
         "far:eth0 can reach lb1:eth0 or lb2:eth0; the gateway has not yet learned the MAC address of "
         f"virtual IP {address}"

@@ -78,7 +78,7 @@ def _name_period(period: TrafficPeriod, end: Turn | None) -> str:
     last = period.last_generation
     generations = f"generation {first}" if first == last else f"generations {first} to {last}"
     since = format_time(period.begins.time) or "an unknown time"
-    until = format_time(end.time) if end else "now"
+    until = (format_time(end.time) or "an unknown time") if end else "now"
     return f"{period.verdict} from {since} until {until} ({generations})"
 
 

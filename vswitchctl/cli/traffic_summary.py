@@ -27,7 +27,14 @@ def _limits(change: TrafficChange) -> list[str]:
     sides = change.source_addresses, change.to_addresses
     if change.gained or change.any_address:
         return []
+    if change.involved and _is_to_lan(change):  # The few endpoints say more than the LAN's subnet.
+        sides = change.source_addresses, ""
     return [addresses for addresses in sides if addresses]
+
+
+def _is_to_lan(change: TrafficChange) -> bool:
+    _, network = change.networks
+    return network == "outside" and change.to != "outside"
 
 
 def summary_text(changes: Sequence[TrafficChange]) -> str:

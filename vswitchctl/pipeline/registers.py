@@ -121,13 +121,19 @@ NEXT_HOP_MAC = Bits(REG[2], offset=2, width=2, name="next_hop_mac")
 """Whether the next hop's MAC address is unknown (0), stale (1) or recently learned (2)."""
 
 ARP_LEARNED = Bits(REG[2], offset=4, width=1, name="arp_learned")
-"""This bit is set after the switch has learned the sender's address from an ARP packet.
+"""This bit is set after the switch has learned the sender's address from ARP or neighbour discovery.
 
-An ARP packet passes through the `gateway` table twice. The bit makes the second pass skip the learning.
+Such a packet passes through the learning table twice. The bit makes the second pass skip the learning.
 """
 
 FIRST_PATH = Bits(REG[2], offset=5, width=1, name="first_path")
 """This bit is set if the packet must take the first of several equal paths."""
+
+ORIGIN = Bits(REG[2], offset=6, width=2, name="origin")
+"""Where a routed packet comes from, as an `Origin` of `model/open_networks.py`."""
+
+TO_UNDECLARED = Bits(REG[2], offset=24, width=1, name="to_undeclared")
+"""This bit is set if the topology does not declare the destination address of a routed packet."""
 
 SCRATCH = Bits(METADATA, offset=0, width=48, name="scratch")
 """Temporary storage, for example to swap two MAC addresses."""
@@ -225,6 +231,8 @@ REGISTERS: dict[str, Bits] = {
         ROUTED_FROM,
         ARP_LEARNED,
         FIRST_PATH,
+        ORIGIN,
+        TO_UNDECLARED,
         NAT_OUT_REPEATED,
         NAT_IN_REPEATED,
         STATELESS_DENIED,

@@ -130,7 +130,7 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
     # The way stays on the link, but the gateway may send a packet back to the other party on that link.
     via_gateway = routes.by_gateway & ways.routed_addresses(party.port.network)
     if via_gateway:
-        via_gateway &= ways.delivered_to(other.terminal)
+        via_gateway &= ways.delivered_to(other.terminal, ways.origin_of(party.port))
     return routes.on_link | via_gateway
 
 

@@ -21,7 +21,7 @@ KNOWN_KEYS: Final = {
     "interface": _NIC_KEYS,
     "link": "kind cost number emulate",
     "namespace": f"{_NODE_KEYS} external",
-    "network": "tenant subnets range reserved addresses vni mac_ageing storm libvirt",
+    "network": "tenant subnets range reserved addresses vni mac_ageing storm libvirt external_dhcp",
     "port forward": "to affinity",
     "port group": _NIC_KEYS,
     "route": "network",

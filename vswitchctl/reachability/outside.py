@@ -16,6 +16,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.topology import HostPort, LinuxBridge, Topology, Tun, Uplink
 from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
+    MULTICAST,
     ROUTABLE,
     VERSIONS,
     single_addresses,
@@ -97,11 +98,20 @@ def exit_only_addresses(topology: Topology) -> Ranges:
 def list_stations(topology: Topology, stand_ins: tuple[Station, ...]) -> tuple[Station, ...]:
     """Return all stations. Those that lead outside are labelled, and the uplinks of each network are one."""
     hops = _next_hops(topology)
-    stations = (*declared_stations(topology), *stand_ins)
+    stations = (*declared_stations(topology), *(_with_leases(topology, station) for station in stand_ins))
     marked = [
         _mark_if_outside(topology, station, hops.get(station.port.network, NOTHING)) for station in stations
     ]
     return (*marked, *_uplink_stations(topology, hops))
+
+
+def _with_leases(topology: Topology, stand_in: Station) -> Station:
+    """Let a future VM use any address if another DHCP server gives out those of its network."""
+    port = stand_in.port
+    if not topology.networks[port.network].external_dhcp:
+        return stand_in
+    port = port._replace(forged=EVERY_ADDRESS, accepted=EVERY_ADDRESS - MULTICAST, has_address=False)
+    return replace(stand_in, port=port)
 
 
 def _next_hops(topology: Topology) -> dict[str, Ranges]:
@@ -165,6 +175,7 @@ def _uplink_stations(topology: Topology, hops: Mapping[str, Ranges]) -> Iterator
             has_any_mac=True,
             serves_dhcp=True,
             is_uplink=True,
+            is_foreign=True,
         )
         # A system on a physical LAN is a member of the network, whereas a transit network has no members.
         labels = frozenset({OUTSIDE})

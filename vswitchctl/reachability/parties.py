@@ -43,7 +43,8 @@ class Site:
     """The stations, filters and ways of one topology.
 
     `other_vms` names VMs that need a stand-in too. `replies` has the services that count as replies: a
-    connection works if those of its replies that are in this set pass the rules.
+    connection works if those of its replies that are in this set pass the rules. Without `resolves`, the
+    routers find no undeclared neighbours, as in the releases before 0.13.0.
     """
 
     def __init__(
@@ -52,6 +53,8 @@ class Site:
         work: Work,
         other_vms: frozenset[str] = frozenset(),
         replies: Ranges = EVERY_SERVICE,
+        *,
+        resolves: bool = True,
     ) -> None:
         self.topology = topology
         self.replies = replies
@@ -60,7 +63,7 @@ class Site:
         self.stations = list_stations(topology, future)
         self.uplinks = [station for station in self.stations if station.port.is_uplink]
         self.policy = Policy(topology, self.stations, work)
-        self.ways = Ways(topology, [station.port for station in self.uplinks], work)
+        self.ways = Ways(topology, [station.port for station in self.uplinks], work, resolves=resolves)
         self._kinds: dict[str, dict[Station, int]] = {"in": {}, "out": {}}
         self._kind_numbers: dict[Hashable, int] = {}
 

@@ -20,8 +20,9 @@ from vswitchctl.reachability.addresses import (
 )
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import OF_VERSION, services
-from vswitchctl.reachability.stations import Label, interface_label
+from vswitchctl.reachability.stations import Label, declared_addresses, interface_label
 from vswitchctl.topology.queries.nat import forward_address, future_target, outer_ranges, split_port, target
+from vswitchctl.topology.queries.neighbours import find_exclusive_ranges, list_unanswerable
 from vswitchctl.topology.queries.routing import (
     next_hop_network,
     outer_routes,
@@ -68,6 +69,7 @@ class RouterModel(NamedTuple):
     - `networks` has its inside networks, and `outside` is the name of its outside network, or empty.
     - `table` has the destinations of each hop.
     - `by_network` combines the destinations of all hops that lead into the same network.
+    - `undeclared` has the addresses of each inside network for which any neighbour may answer.
     - `pool` has its addresses for source NAT, and `nat_addresses` has all its outside ones.
     - `exit` is set if it reaches the outside through a host.
     """
@@ -77,6 +79,7 @@ class RouterModel(NamedTuple):
     outside: str
     table: Mapping[Hop, Ranges]
     by_network: Mapping[str, Ranges]
+    undeclared: Mapping[str, Ranges]
     pool: Ranges
     nat_addresses: Ranges
     entrances: tuple[Entrance, ...]
@@ -105,6 +108,7 @@ def _model_router(topology: Topology, name: str, host_exit: Exit | None) -> Rout
         outside=router.outside or "",
         table=table,
         by_network=by_network,
+        undeclared=_find_undeclared(topology, router),
         pool=Ranges((pool.first, pool.last + 1)) if pool else NOTHING,
         nat_addresses=Ranges.of((span.first, span.last + 1) for span, _ in outer_ranges(router)),
         entrances=(),  # They are derived from the other fields below.
@@ -135,6 +139,18 @@ def _routing_table(topology: Topology, router: Router) -> dict[Hop, Ranges]:
             routes.append((subnets([route.to]), Hop(network, parse_address(route.via))))
     usable = ROUTABLE - _gateway_addresses(topology, router)
     return {hop: destinations & usable for hop, destinations in longest_matches(routes).items()}
+
+
+def _find_undeclared(topology: Topology, router: Router) -> dict[str, Ranges]:
+    next_hops = single_addresses(route.via for route in router.routes)
+    virtual_ips = find_exclusive_ranges(topology)
+    undeclared = {}
+    for name in router.networks:
+        network = topology.networks[name]
+        set_apart = subnets((*virtual_ips.get(name, ()), *list_unanswerable(network)))
+        taken = Ranges.union((declared_addresses(topology)[name], next_hops, set_apart))
+        undeclared[name] = subnets(routed_subnets(network)) - taken
+    return undeclared
 
 
 def _gateway_addresses(topology: Topology, router: Router) -> Ranges:

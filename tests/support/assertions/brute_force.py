@@ -199,6 +199,17 @@ class BruteForce:
         usable = (*self._sources(receiver), *(() if receiver.settings.get("port_security", True) else unused))
         return [one for one in usable if any(is_in(one.text, subnet) for subnet in subnets)]
 
+    def _answered_by(self, receiver: Actor) -> list[Address]:
+        """Return the addresses for which the router finds an endpoint, although the file names no holder."""
+        if receiver.is_outside or receiver.settings.get("port_security", True):
+            return []
+        network = self.document["networks"][receiver.network]
+        taken = {*network["gateway"], f"10.{NETWORKS[receiver.network]}.0.7"}
+        taken.update(*network.get("addresses", {}).values())
+        taken.update(*(actor.addresses for actor in self.actors if not actor.is_joined))
+        everyone = (str(address) for subnet in network["subnets"] for address in ip_network(subnet))
+        return [Address(text) for text in everyone if text not in taken]
+
     def _is_target(self, actor: Actor | None, text: str) -> bool:
         return actor is not None and {"interface": text} in actor.names
 
@@ -222,6 +233,7 @@ class BruteForce:
             source.version == 4 or self.routes_ipv6 or not (sender.is_outside or receiver.is_outside)
         ):
             direct = list(map(Address, FOREIGN)) if receiver.is_outside else own
+            direct = [*direct, *([] if is_certain else self._answered_by(receiver))]
         if source.version == 6 and sender.network != receiver.network and len(self.inside) == len(NETWORKS):
             return
         for destination in (one for one in direct if one.version == source.version):
@@ -273,7 +285,7 @@ class BruteForce:
             ends = (
                 *receiver.addresses,
                 *receiver.allowed,
-                *(address.text for address in self._claimed_by(receiver)),
+                *(address.text for address in (*self._claimed_by(receiver), *self._answered_by(receiver))),
                 *FOREIGN[: 9 * receiver.is_outside],
                 f"10.{NETWORKS.get(receiver.network, 0)}.0.7",
             )

@@ -54,7 +54,8 @@ def is_within(address: str, subnet: str) -> bool:
 def list_places(document: Document) -> list[Place]:
     places = [Place(INTERNET, address) for address in _INTERNET_ADDRESSES]
     if "office" in document["networks"]:
-        places += [Place(OFFICE, addresses.OFFICE_NEIGHBOUR), Place(OFFICE, addresses.BRANCH_CLIENT)]
+        in_office = (addresses.OFFICE_NEIGHBOUR, addresses.OFFICE_PRINTER, addresses.BRANCH_CLIENT)
+        places += (Place(OFFICE, address) for address in in_office)
     if any("through_host" in router for router in document["routers"].values()):
         places.append(Place(SECOND_NETWORK, addresses.SECOND_NEIGHBOUR))
     for name, interface in list_interfaces(document).items():

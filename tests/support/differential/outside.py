@@ -36,6 +36,7 @@ ip route add ::/0 via 2001:db8:d::1
 
 _OFFICE_SETUP = f"""
 ip address add {addresses.OFFICE_NEIGHBOUR}/24 dev office
+ip address add {addresses.OFFICE_PRINTER}/24 dev office
 ip address add {addresses.BRANCH_CLIENT} dev lo
 ip route add default via {addresses.OFFICE_GATEWAY}
 """

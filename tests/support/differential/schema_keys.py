@@ -18,7 +18,8 @@ LEFT_OUT = {
         Topology.hosts Host.* *.host Overlay.* Lan.* Uplink.lan Link.port Network.vni *.movable
         Bridge.ovsdb Bridge.openflow Bridge.address Bridge.unprotected""",
     "It needs a VM. The test of the assertions' verdicts covers VMs that may join.": """
-        Vm.* PortGroup.* Network.libvirt Network.portgroups Peer.portgroup Interface.bypass""",
+        Vm.* PortGroup.* Network.libvirt Network.portgroups Network.external_dhcp Peer.portgroup
+        Interface.bypass""",
     "The judges write the assertions themselves, because a broken one would refuse the change.": """
         Topology.expect Expect.* Assertion.* Selector.* Service.*""",
     "It limits rates, so the fate of a packet would depend on the time.": """

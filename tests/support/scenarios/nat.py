@@ -25,7 +25,7 @@ FAR = "203.0.113.5"
 """An address behind the site's router, on a line with an MTU of 1200."""
 
 SERVER = """
-import select, socket, sys
+import contextlib, select, socket, sys
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams, socket.create_server(("", 80)) as streams:
     datagrams.bind(("", 53))
     answered = []
@@ -34,8 +34,9 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams, socket.creat
         ready, _, _ = select.select([streams, datagrams], [], [])
         if streams in ready:
             connection, (address, _) = streams.accept()
-            connection.sendall(f"{sys.argv[1]} saw {address}".encode())
-            connection.shutdown(socket.SHUT_WR)
+            with contextlib.suppress(OSError):  # A health check resets its connection at once.
+                connection.sendall(f"{sys.argv[1]} saw {address}".encode())
+                connection.shutdown(socket.SHUT_WR)
             answered.append(connection)  # close() would reset it, and that may overtake the answer
         if datagrams in ready:
             _, (address, port) = datagrams.recvfrom(100)

@@ -26,7 +26,7 @@ def outsider(name: str, device: str, address: str, master: str | None = None) ->
         run("ip", "netns", "del", name)
 
 
-def reaches(namespace: str, address: str, patience: float = ANSWERED) -> bool:
+def reaches(namespace: str, address: str, patience: float = ANSWERED, interval: float = 0.2) -> bool:
     """By one packet of two: the first may be lost while the other end is not known."""
-    ping = ("ping", "-c", "1", "-i", "0.2", "-w", f"{patience:.0f}", address)  # to the first answer
+    ping = ("ping", "-c", "1", "-i", str(interval), "-w", f"{patience:.0f}", address)  # to the first answer
     return re.search(r"icmp_seq=[12] ttl", inside(*ping, namespace=namespace, check=False)) is not None

@@ -373,10 +373,10 @@ def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
     assert (
         first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
     )
-    sources = "the LAN of network db, possibly the LAN of network web"
+    sources = "the LAN of network web, the LAN of network db"
     assert f"gained up to all traffic: {sources} → network db" in rest
     assert len(rest) == 8
-    assert last.startswith("This is a summary of 27 lines; --impact gives details")
+    assert last.startswith("This is a summary of 29 lines; --impact gives details")
 
 
 def test_a_summary_does_not_suggest_that_another_tenant_gains_all_traffic() -> None:

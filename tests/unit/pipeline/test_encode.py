@@ -70,7 +70,7 @@ def test_a_register_value_of_zero_is_matched() -> None:
 
 
 REFUSED: dict[str, dict[str, Any]] = {
-    "does not allow a match on field 'dl_type'": {"table": L2_LEARNING, "match": {f.ETH_TYPE: 1}},
+    "does not allow a match on field 'dl_type'": {"table": FLOOD, "match": {f.ETH_TYPE: 1}},
     "does not allow action load to set field 'network'": {
         "table": L2_LOOKUP,
         "actions": [act.load(NETWORK, 1)],
@@ -234,6 +234,7 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             **dict.fromkeys(("mirror_from", "mirror_reply", "mirror_once"), "output"),
             "gateway": "gateway",  # An ARP packet is looked up again after its sender is learned.
             "unknown_storm": "flood",
+            "notices": "notices",  # A request is looked up again after it has been disarmed.
             # A frame is looked up again after it has been marked for the first of several equal paths.
             "l2_learning": "l2_learning",
             "l2_lookup": "l2_lookup",
@@ -261,7 +262,12 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
         assert all(names[name].id > table.id for name in table.next - backward), table.name
         assert table.matches <= set(f.FIELDS) | set(REGISTERS) | {DNS_NAME.name}
         assert table.purpose
-    assert L2_LEARNING.sets == {f"learn:{L2_LEARNED.name}", "first_path"}
+    assert L2_LEARNING.sets == {
+        f"learn:{L2_LEARNED.name}",
+        "first_path",
+        "learn:outer_learned",
+        "arp_learned",
+    }
 
 
 def test_register_bits_do_not_overlap() -> None:

@@ -66,8 +66,8 @@ def test_the_internet_does_not_reach_the_outside_network_by_an_inside_lan():
     assert status(text, "10.50.0.5", '{interface: "dmz:eth0"}') == "holds"
 
 
-def test_a_router_sends_no_reply_to_an_undeclared_machine_of_an_inside_network():
-    assert status(SITE, "192.168.7.50") == "broken"
+def test_a_router_sends_the_reply_to_an_undeclared_machine_of_an_inside_network():
+    assert status(SITE, "192.168.7.50") == "holds"
     assert status(SITE, "192.168.7.2") == "holds"
 
 

@@ -18,13 +18,15 @@ from vswitchctl.model.views.plan import DeclaredPlan, PlanView
 from vswitchctl.model.views.warnings import WarningView
 
 
-def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
+def declared_plan(
+    old: Stored | None, new: Stored | None, *, impact: bool = False, resolves: bool = True
+) -> DeclaredPlan:
     """Compare the stored topology with the proposed topology.
 
     `old` is None if the topology is being created. `new` is None if the topology is being deleted. `impact`
-    raises the work limit.
+    raises the work limit. Without `resolves`, the routers are those of the releases before 0.13.0.
     """
-    declared, _ = _compare(old, new, impact=impact)
+    declared, _ = _compare(old, new, impact=impact, resolves=resolves)
     return declared
 
 
@@ -45,7 +47,9 @@ def with_declared_plan(view: PlanView, old: Stored | None, new: Stored) -> PlanV
     )
 
 
-def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[DeclaredPlan, TrafficSummary]:
+def _compare(
+    old: Stored | None, new: Stored | None, *, impact: bool, resolves: bool = True
+) -> tuple[DeclaredPlan, TrafficSummary]:
     changes = with_port_numbers(declared_changes(_declaration(old), _declaration(new)), new)
     unmatched = () if new is None else tuple(unmatched_names(new))
     if all(change.cosmetic for change in changes):
@@ -55,7 +59,7 @@ def _compare(old: Stored | None, new: Stored | None, *, impact: bool) -> tuple[D
     after = Topology(name="none") if new is None else new.topology
     changes = tuple(mark_generated(changes, before, after))
     changes = tuple(mark_generated(changes, after, before))
-    summary = summarize_traffic(before, after, impact=impact)
+    summary = summarize_traffic(before, after, impact=impact, resolves=resolves)
     traffic = tuple(line.change for line in summary.lines)
     declared = DeclaredPlan(
         changes=changes,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vswitchctl.changes.past.deciding_changes import DecidingChanges
 from vswitchctl.changes.past.ends import Traffic
@@ -17,6 +17,8 @@ from vswitchctl.reachability.work import TooMuchWork
 MAX_CHANGES = 20
 """A reply lists at most this many changes of one generation."""
 
+UPGRADE = "the upgrade to release 0.13.0, whose routers reach the machines that the file does not declare"
+
 
 @dataclass
 class Period:
@@ -25,6 +27,16 @@ class Period:
     first: Evaluation
     last: Evaluation
     before: Evaluation | None = None
+
+
+def _split_at_upgrade(versions: Iterable[Version]) -> Iterator[Version]:
+    """Yield a generation twice if it was in force both after and before the upgrade to 0.13.0."""
+    for version in versions:
+        if version.era == "upgraded" and version.topology is not None:
+            yield version._replace(entry=replace(version.entry, time=None, by="", summary=UPGRADE))
+            yield version._replace(era="earlier")
+        else:
+            yield version
 
 
 class Periods:
@@ -55,7 +67,7 @@ class Periods:
 
     def evaluate_each(self, versions: Iterable[Version]) -> Iterator[Evaluation]:
         try:
-            for version in versions:
+            for version in _split_at_upgrade(versions):
                 evaluation = self.evaluator.evaluate(version)
                 self._oldest = evaluation
                 self._has_joined_vms |= self._may_involve_joined_vms(evaluation)

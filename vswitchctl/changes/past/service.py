@@ -59,13 +59,14 @@ class HistoryService:
         new = _with_present_vms(past, versions[0])
         old = _with_present_vms(past, versions[1]) if generation > 1 else None
         entry = versions[0].entry
+        declared = declared_plan(old, new, impact=True, resolves=versions[0].era == "current")
         return GenerationImpact(
             topology=name,
             generation=generation,
             time=entry.time,
             kind=entry.kind,
             by=entry.by,
-            declared=declared_plan(old, new, impact=True).model_copy(update={"unmatched_vms": ()}),
+            declared=declared.model_copy(update={"unmatched_vms": ()}),
             joined_vms=bool(past.present and past.present.joined_nics),
         )
 

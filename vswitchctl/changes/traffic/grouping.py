@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.changes.traffic.groups import Group, GroupState, primary_addresses
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.open_networks import Origin
 from vswitchctl.model.topology import Topology
 from vswitchctl.reachability.addresses import VERSIONS
 from vswitchctl.reachability.attachments import Attachment, find_attachment
@@ -138,6 +139,8 @@ class _Version:
             layout.value,
             self._networks[station.port.network],
             policy.peers_of(policy.identity(station)),
+            self._site.ways.origin_of(station.port),
+            tuple(self._site.ways.answered_by(station.port, origin) for origin in Origin),
         )
         outbound = policy.filter(station.acls, "out")
         inbound = policy.filter(station.acls, "in")
@@ -186,6 +189,7 @@ def _describe_router(router: RouterModel) -> Hashable:
     """Return a router without the NAT entries that lead to single stations, which `_NatTargets` compares."""
     common = router._replace(
         name="",
+        undeclared={},  # Only the stations that may answer for these addresses depend on them.
         nat_addresses=NOTHING,
         entrances=tuple(entrance for entrance in router.entrances if entrance.target is None),
         exit=router.exit and router.exit._replace(public=(), ports=()),

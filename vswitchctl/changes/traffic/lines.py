@@ -162,7 +162,8 @@ def _find_usable(side: Side, addresses: Ranges) -> Ranges:
     group = side.group
     site = group.states[-1].site
     if group.port.is_uplink:
-        return _OUTSIDE - side.hidden - exit_only_addresses(site.topology)
+        broadcasts = site.ways.multicast_addresses(group.port.network)
+        return _OUTSIDE - side.hidden - exit_only_addresses(site.topology) - broadcasts
     if addresses & group.primary:
         return group.always_primary
     return ROUTABLE - group.primary - site.ways.multicast_addresses(group.port.network)

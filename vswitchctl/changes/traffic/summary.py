@@ -29,7 +29,12 @@ class TrafficSummary(NamedTuple):
 
 
 def summarize_traffic(
-    old: Topology, new: Topology, *, impact: bool = False, only_new_access: bool = False
+    old: Topology,
+    new: Topology,
+    *,
+    impact: bool = False,
+    only_new_access: bool = False,
+    resolves: bool = True,
 ) -> TrafficSummary:
     steps = BASE_STEPS + STEPS_PER_NODE * max(len(old.nodes), len(new.nodes))
     work = Work(steps * IMPACT_FACTOR if impact else steps)
@@ -37,7 +42,7 @@ def summarize_traffic(
     names: list[NameDifference] = []
     is_complete = False
     try:
-        comparison = Comparison(old, new, work)
+        comparison = Comparison(old, new, work, resolves=resolves)
         found = comparison.list_from_outside() if only_new_access else comparison.list_differences()
         for difference in found:
             work.spend(count_line_steps(difference))

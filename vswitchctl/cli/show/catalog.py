@@ -51,6 +51,18 @@ def _read_addresses(site: Site) -> Sequence[Any]:
     return read_addresses(site)
 
 
+def _read_all_addresses(site: Site) -> Sequence[Any]:
+    from vswitchctl.cli.show.learned import read_all_addresses
+
+    return read_all_addresses(site)
+
+
+def _read_interfaces(site: Site) -> Sequence[Any]:
+    from vswitchctl.cli.show.learned import read_interfaces
+
+    return read_interfaces(site)
+
+
 def _read_nics(site: Site) -> Sequence[Any]:
     return [nic for vm in CATALOG["vms"].read(site) for nic in vm.nics]
 
@@ -265,7 +277,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "interfaces": Noun(
         "interface",
-        _create_reader("/interfaces"),
+        _read_interfaces,
         (
             "name",
             "status",
@@ -274,6 +286,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "network",
             "mac",
             "addresses",
+            "learned_addresses",
             "dns_name",
             "linked_to",
             "portgroup",
@@ -281,7 +294,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "qos",
             "source",
         ),
-        optional=("addresses", "dns_name", "portgroup", "acls", "qos"),
+        optional=("addresses", "learned_addresses", "dns_name", "portgroup", "acls", "qos"),
         cells={"acls": lambda nic: ", ".join(nic.acls) + (" (audit mode)" if nic.audit else "")},
         names=_interface_names,
         related={
@@ -382,7 +395,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "addresses": Noun(
         "address",
-        _read_addresses,
+        _read_all_addresses,
         _ADDRESS_COLUMNS,
         optional=("mac", "host", "lease"),
         cells={"kind": _holder_kind},

@@ -22,6 +22,7 @@ LIST_VIEWS = {
     "/hosts": "vswitchctl.model.views.inventory:HostView",
     "/interfaces": "vswitchctl.model.views.objects:InterfaceView",
     "/links": "vswitchctl.model.views.inventory:LinkView",
+    "/macs": "vswitchctl.model.views.connections:MacView",
     "/nat": "vswitchctl.model.views.objects:NatView",
     "/networks": "vswitchctl.model.views.entities:NetworkView",
     "/nodes": "vswitchctl.model.views.objects:NodeView",

@@ -9,6 +9,7 @@ from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.domains import DEFAULT_MTU
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names
 from vswitchctl.model.state.resources import Owner
@@ -43,6 +44,7 @@ class ExpectedInterface:
     has_joined: bool = False
     libvirt_network: str = ""
     nic_addresses: tuple[str, ...] = ()
+    network_mtu: int = DEFAULT_MTU
     topology: Topology | None = field(default=None, compare=False, repr=False)
 
 
@@ -98,6 +100,7 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
                 has_joined=node_name not in stored.declared.nodes,
                 libvirt_network=names_in_libvirt.get(interface.network, ""),
                 nic_addresses=_usable_addresses(siblings),
+                network_mtu=mtus[interface.network],
                 topology=topology,
             )
 

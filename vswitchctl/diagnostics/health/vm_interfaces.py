@@ -19,6 +19,7 @@ from vswitchctl.diagnostics.health.vm_expectations import (
     RefusedNic,
     expected_interfaces,
 )
+from vswitchctl.diagnostics.health.vm_guest_mtus import GuestMtus
 from vswitchctl.diagnostics.health.vm_history import VmHistory, is_running
 from vswitchctl.diagnostics.health.vm_verdicts import (
     JUST_STARTED,
@@ -103,6 +104,7 @@ class InterfaceObserver:
         self._group_ports = Latest(_ports_by_owner)
         self._reload_queue: list[str] = []
         self._history = VmHistory()
+        self._guest_mtus = GuestMtus()
         last_pass = loop.snapshot().last_pass
         # Start the history with the VMs that already run. There is no earlier pass to compare with.
         self._history.record(before=last_pass, after=last_pass)
@@ -115,6 +117,7 @@ class InterfaceObserver:
         ]
         driver = self._loop.domains
         if not parts or driver is None:
+            self._guest_mtus.update(())
             return []
         domains = self._index_domains(driver.read())
         evidence = self._measure(parts, domains, snapshot)
@@ -144,6 +147,7 @@ class InterfaceObserver:
     ) -> _Evidence:
         evidence = _Evidence(snapshot, self._group_ports(snapshot.last_pass.desired))
         plugged = _find_tap_devices(parts, domains)
+        self._guest_mtus.update(plugged)
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
         addressed = [(part, device) for part, device in plugged if part.interface.ip]
@@ -199,6 +203,7 @@ class InterfaceObserver:
             judge_nic(part, domain.name, nic, domains.own_networks),
             _judge_port(part, evidence),
             self._judge_replies(part, nic, evidence),
+            self._guest_mtus.judge(part, nic.device),
         ]
         # The redirect of a checksum detour ignores the MTU of the TAP device.
         if find_detour(evidence.snapshot.last_pass.desired.netlink, nic.device) is None:

@@ -26,6 +26,7 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.views.common import View
+from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import BridgeView, PortView
@@ -178,6 +179,11 @@ class Hosts:
         """Ask a DNS service on another host. Raise NotFound, UserError or Unreachable."""
         (reply,) = self._request_views(host, "/trace/lookup", LookupView, request.model_dump_json().encode())
         return reply
+
+    def declared_macs(self, host: str, topology: str, mac: str) -> list[MacView]:
+        """Return the entries of one declared MAC address on another host, with its IP addresses."""
+        parameters = ("topology", topology), ("mac", mac), ("kind", "declared")
+        return self._request_views(host, "/macs", MacView, query=parameters)
 
     def topology(self, name: str) -> Stored:
         """Return a stored topology, even if it does not use the local host.

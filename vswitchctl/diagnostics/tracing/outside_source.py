@@ -148,16 +148,22 @@ def _trace_from_host(
     return traced
 
 
-def _list_uplinks(topology: Topology, source: str) -> list[str]:
-    """Return all uplinks, or none if the address belongs only to networks that no uplink carries."""
+def _list_uplinks(topology: Topology, source: str, *, is_to_known: bool) -> list[str]:
+    """Return the uplinks that a packet from `source` may use, beginning with those of its own networks.
+
+    The others count only if the destination `is_to_known`, because its stages show which uplink is right.
+    Return none if the address belongs only to networks that no uplink carries.
+    """
     networks = [
         name
         for name, network in topology.networks.items()
         if any(ip_address(source) in ip_network(subnet) for subnet in network.subnets)
     ]
-    if networks and not any(uplinks_of(topology, name) for name in networks):
-        return []
-    return [name for name, node in topology.nodes.items() if isinstance(node, Uplink)]
+    own = [uplink for name in networks for uplink in uplinks_of(topology, name)]
+    every = [name for name, node in topology.nodes.items() if isinstance(node, Uplink)]
+    if networks and not (own and is_to_known):
+        every = []
+    return list(dict.fromkeys([*own, *every]))
 
 
 def _sort_uplinks(intent: Intent, request: TraceRequest, target: Sender | None) -> list[str]:
@@ -170,7 +176,7 @@ def _sort_uplinks(intent: Intent, request: TraceRequest, target: Sender | None) 
         hosts = placement(topology)
         router = to and outer_owner(topology, to)
         outer = uplinks_of(topology, topology.routers[router].outside or "") if router else []
-        for name in _list_uplinks(topology, request.source):
+        for name in _list_uplinks(topology, request.source, is_to_known=bool(target or router)):
             is_near = target and hosts.get(name) == hosts.get(split_end(target.end).node)
             group = likely if is_near or name in outer else others
             group.append(f"{topology.name}/{name}")

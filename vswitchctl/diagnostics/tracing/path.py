@@ -23,6 +23,7 @@ from vswitchctl.diagnostics.tracing.connection_state import (
 )
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
+from vswitchctl.diagnostics.tracing.first_hop import UNDECLARED_HOST_MAC
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.portless_nat import find_obstacle
 from vswitchctl.diagnostics.tracing.translations import (
@@ -34,7 +35,13 @@ from vswitchctl.diagnostics.tracing.translations import (
     flow_translation,
     reply_translation,
 )
-from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
+from vswitchctl.diagnostics.tracing.unresolved import (
+    find_unanswered,
+    has_foreign_switch,
+    holder_macs,
+    is_unresolved_neighbour,
+    unresolved_address,
+)
 from vswitchctl.diagnostics.tracing.walk import Choice, ConntrackLookup, Crossing, Exit, Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.feature import load_hooks
@@ -278,7 +285,8 @@ class Walker:
         for fork in traced.forks:
             self._resume(fork, offset)
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
-            self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
+            _, address = Packet(headers(traced.final)).addresses  # NAT may have changed it.
+            self._walk.unresolved.append(f"neighbour {address}")
         followed_outputs = [self._follow_output(output, traced, offset) for output in traced.outputs]
         followed_unresolved = self._follow_unresolved(traced, pending.bridge)
         if traced.mirror_port:
@@ -298,6 +306,9 @@ class Walker:
         if last_step.table == NEXT_HOP_KNOWN.id:
             return self._to_unresolved_next_hop(traced)
         if last_step.table == FLOATING_KNOWN.id and last_step.bridge == bridge:
+            lookup = len(self._walk.steps) - 2
+            if is_unresolved_neighbour(self._walk, lookup):
+                return self._to_undeclared_neighbour(traced)
             return self._to_possible_holders(traced)
         return False
 
@@ -315,6 +326,17 @@ class Walker:
             return False
         self._walk.unresolved.append(f"next hop {unresolved_address(self._walk, last, fields)}")
         self._walk.arrive(uplink, self._exit(step.bridge, port, last, fields), fields)
+        return True
+
+    def _to_undeclared_neighbour(self, traced: Traced) -> bool:
+        """Record the endpoints that may have an undeclared address, and continue to the network's LANs."""
+        last = len(self._walk.steps) - 1
+        _, address = Packet(headers(traced.final)).addresses
+        self._walk.unanswered = find_unanswered(self._names, self._walk, last, address)
+        if not has_foreign_switch(self._names, self._walk, last):
+            return False
+        fields = headers(traced.final, registers=True) | {"in_port": "0", "dl_dst": UNDECLARED_HOST_MAC}
+        self._continue_in(self._walk.steps[last].bridge, flow_text(fields), L2_LOOKUP.id, last)
         return True
 
     def _to_possible_holders(self, traced: Traced) -> bool:

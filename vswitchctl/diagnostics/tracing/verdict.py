@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 )
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.walk import NO_STEP, Walk
+from vswitchctl.diagnostics.tracing.walk import NO_STEP, Unanswered, Walk
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
@@ -100,12 +100,20 @@ class Judge(FlowOrigins):
                 "answered", f"the switch itself replies to {source.name}", walk.reached[min(reached)]
             )
         if reached:
-            sentence = _describe_delivery(walk, source, reached, to, goal)
-            return self._allowed(walk, walk.reached[min(reached)], sentence)
+            return self._judge_arrival(walk, source, reached, to, goal)
         if walk.unfollowed:
             sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
             return Decision("unknown", sentence, min(walk.unfollowed))
-        return self._explain_miss(walk, packet, source, to, goal)
+        return _judge_unanswered(walk.unanswered, goal) or self._explain_miss(walk, packet, source, to, goal)
+
+    def _judge_arrival(
+        self, walk: Walk, source: Sender, reached: Set[str], to: str, goal: Destination
+    ) -> Decision:
+        step = walk.reached[min(reached)]
+        if goal.floating and walk.unresolved:  # Perhaps no endpoint has the virtual IP.
+            sentence = f"{source.name} can reach {' or '.join(sorted(reached))}"
+            return self._allowed(walk, step, sentence)._replace(verdict="unknown", decided=step)
+        return self._allowed(walk, step, _describe_delivery(source, reached, to, goal))
 
     def _explain_miss(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination
@@ -157,11 +165,12 @@ class Judge(FlowOrigins):
                 losses_by_end[end] = end_loss
         still_reached = without_keys(walk.reached, losses_by_end)
         with_faults = self.judge(replace(walk, reached=still_reached), packet, source, to, goal)
-        if with_faults.verdict in ("delivered", "answered"):
+        may_arrive = goal.wanted if goal.floating and walk.unresolved else frozenset[str]()
+        if with_faults.verdict in ("delivered", "answered") or still_reached.keys() & may_arrive:
             return with_faults
         without_faults = self.judge(walk, packet, source, to, goal)
         loss: Loss | None
-        if without_faults.verdict in ("delivered", "answered"):
+        if without_faults.verdict in ("delivered", "answered") or losses_by_end.keys() & may_arrive:
             # Only a fault stops the packet. Prefer to report one on the way to the destination.
             wanted_but_lost = losses_by_end.keys() & goal.wanted
             loss = losses_by_end[min(wanted_but_lost or losses_by_end)]
@@ -252,6 +261,19 @@ def _is_echo_reply(walk: Walk, last: int) -> bool:
     return any(answers_echo(walk.steps[number]) for number in walk.way_to(last))
 
 
+def _judge_unanswered(unanswered: Unanswered | None, goal: Destination) -> Decision | None:
+    """Leave the verdict open if real traffic may make the router find the receiver."""
+    if unanswered is None or not unanswered.ends:
+        return None
+    if goal.end and unanswered.ends.isdisjoint(goal.wanted):
+        return None
+    sentence = (
+        f"the gateway has not yet learned which endpoint has the address {unanswered.address}, and will ask "
+        "when real traffic is sent to that address"
+    )
+    return Decision("unknown", sentence, unanswered.step)
+
+
 def is_foreign(step: TraceStep) -> bool:
     """Check whether a step matched a flow that vswitchctl did not install."""
     return step.priority is not None and not cookies.is_ours(step.cookie)
@@ -268,11 +290,9 @@ def describe_unfollowed(walk: Walk) -> str:
     )
 
 
-def _describe_delivery(walk: Walk, source: Sender, reached: Set[str], to: str, goal: Destination) -> str:
+def _describe_delivery(source: Sender, reached: Set[str], to: str, goal: Destination) -> str:
     """Say which receivers a delivered packet reaches."""
     virtual_ip = goal.floating
-    if virtual_ip and walk.unresolved:  # The gateway does not know yet which endpoint has the virtual IP.
-        return f"{source.name} can reach {' or '.join(sorted(reached))}"
     if virtual_ip:
         return (
             f"the packet from {describe_endpoint(source.name)} reaches "

@@ -61,6 +61,14 @@ class Choice(NamedTuple):
     lookups: tuple[TraceStep, ...] = ()
 
 
+class Unanswered(NamedTuple):
+    """An undeclared address that a router has not resolved, and the endpoints that may answer for it."""
+
+    address: str
+    step: int
+    ends: frozenset[str]
+
+
 class Ending(IntEnum):
     """The ways in which a copy ends on the bridge of a controller, the most telling first."""
 
@@ -97,6 +105,7 @@ class Walk:
     - `exits` maps each receiver to the switch ports through which the packet leaves for it.
     - `outputs` maps a step to the output action that it runs.
     - `unresolved` describes the neighbours, next hops and virtual IPs whose MAC addresses are not learned.
+    - `unanswered` is set if the path depends on the machine that will answer for an undeclared address.
     - `mirror_ports` maps a step to the output port of a mirror, at which the switch drops the packet.
     - `crossings` maps the first step on a new bridge to the hop that led there.
     - `unfollowed` maps a step to an action whose effect is unknown, so receivers may be missing.
@@ -122,6 +131,7 @@ class Walk:
     exits: dict[str, list[Exit]] = field(default_factory=dict)
     crossings: dict[int, Crossing] = field(default_factory=dict)
     unresolved: list[str] = field(default_factory=list)
+    unanswered: Unanswered | None = None
     mirror_ports: dict[int, str] = field(default_factory=dict)
     outputs: dict[int, Output] = field(default_factory=dict)
     unfollowed: dict[int, str] = field(default_factory=dict)

@@ -20,6 +20,7 @@ from vswitchctl.model.topology import (
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 from vswitchctl.topology.queries.mirrors import list_declared_mirrors
+from vswitchctl.topology.queries.nat import has_virtual_target
 from vswitchctl.topology.queries.through_host import find_exits
 
 MAX_NAMES: Final = 5
@@ -189,6 +190,15 @@ def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]
             Section.ROUTERS.id(name)
             for name, router in topology.routers.items()
             if any(forward.check for forward in router.forwards)
+        ],
+    )
+    yield (
+        "nat-to-virtual-ip",
+        "NAT to a virtual IP was not tested for each of its holders. This applies to these routers: {}.",
+        [
+            Section.ROUTERS.id(name)
+            for name, router in topology.routers.items()
+            if has_virtual_target(topology, router)
         ],
     )
 

@@ -20,7 +20,7 @@ from vswitchctl.pipeline.client_shares import address_share, count_shares, port_
 from vswitchctl.reachability.addresses import VERSIONS, address_text
 from vswitchctl.reachability.services import Packet as Service
 from vswitchctl.reachability.ways import Way
-from vswitchctl.topology.queries.nat import target
+from vswitchctl.topology.queries.nat import Target, target
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import ECHO, SOURCE_PORT, Traffic
 
@@ -142,7 +142,7 @@ def _choose_client(path: NatPath, topology: Topology) -> tuple[str, int]:
         return path.peer, SOURCE_PORT
     router = topology.routers[path.router]
     targets = (target(topology, router, text) for text in router.forwards[place_in_list(path.rule) - 1].to)
-    ends = [resolved.end for resolved in targets if resolved is not None]
+    ends = [resolved.end or _holder_of(resolved, path) for resolved in targets if resolved is not None]
     if len(ends) == 1:
         return path.peer, SOURCE_PORT
     shares = count_shares(len(ends))
@@ -157,6 +157,11 @@ def _choose_client(path: NatPath, topology: Topology) -> tuple[str, int]:
             if selected_end == path.end:
                 return address, SOURCE_PORT
     raise UserError("a port forward with 'affinity' sends the tested client addresses to its other targets")
+
+
+def _holder_of(virtual: Target, path: NatPath) -> str:
+    """Return the path's interface if the path leads to this virtual IP, which that interface declares."""
+    return path.end if address_text(virtual.address) == path.endpoint_address else ""
 
 
 def is_apart(verdict: Verdict) -> bool:

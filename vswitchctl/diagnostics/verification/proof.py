@@ -431,6 +431,8 @@ class _Proof:
         walks = yield from self._follow(ingress, None, packet, paths)
         for walk in walks:
             self._coverage.note(path.end, path.end, walk)
+            if path.incoming and receivers.isdisjoint(walk.reached):
+                _reject_moved_virtual_ip(endpoint, path.endpoint_address, walk)
             arrivals = walk.reached.keys() & receivers
             losses = Losses(self._hosts, ingress, walk, size, ip_version=path.traffic.version)
             lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
@@ -679,7 +681,9 @@ class _Proof:
             walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), end=True)
         )
         if decision.verdict == "elsewhere":
-            _reject_moved_virtual_ip(to, packet, walk)
+            _reject_moved_virtual_ip(
+                to, packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", ""), walk
+            )
         # Check the path against the smaller of the two endpoints' MTUs.
         losses = Losses(
             self._hosts,
@@ -835,12 +839,11 @@ def _pair_of(path: NatPath) -> tuple[str, str]:
     return ("outside", path.end) if path.incoming else (path.end, "outside")
 
 
-def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:
+def _reject_moved_virtual_ip(to: Sender, address: str, walk: Walk) -> None:
     """Raise UserError if the target's virtual IP has moved to a different endpoint.
 
     The test packet then arrives at that other endpoint, so the target cannot be tested.
     """
-    address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
     moved = walk.reached.keys() & set(holders)
     if moved:

@@ -1,11 +1,13 @@
-"""Limit the ARP requests that NAT routers broadcast, so that a VM which scans a subnet cannot flood a LAN."""
+"""Limit the ARP and ND requests that routers flood, so that a VM which scans a subnet cannot flood a LAN."""
 
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
 
-from vswitchctl.pipeline.punt import PacketIn
+from vswitchctl.pipeline.ip import version_of
+from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS
+from vswitchctl.pipeline.tables import FLOATING_KNOWN
 
 REQUEST_INTERVAL = 1.0
 """The minimum time in seconds between ARP requests for one address (RFC 1122 section 2.3.2.1)."""
@@ -24,12 +26,18 @@ scan asks for unknown addresses, so it cannot use up the quota for refreshing ex
 """
 
 
+def asks_whole_network(packet: PacketIn) -> bool:
+    """Check whether the daemon would flood a request for an address that the packet's sender has chosen."""
+    is_inside = packet.opcode == Opcode.NEXT_HOP and packet.table == FLOATING_KNOWN.id
+    return is_inside or packet.opcode == Opcode.OUTER_NEIGHBOUR
+
+
 class ArpLimit:
     """Limits the number of ARP requests per second. The class is not thread-safe."""
 
     def __init__(self) -> None:
         # The time of each recent request, oldest first, by (budget, network, target address).
-        self._sent = OrderedDict[tuple[Budget, int, int], float]()
+        self._sent = OrderedDict[tuple[Budget, int, tuple[int, ...]], float]()
         self._used = Counter[Budget]()
 
     def admit(self, packet: PacketIn, now: float) -> bool:
@@ -44,7 +52,8 @@ class ArpLimit:
             if not self._used[budget]:
                 del self._used[budget]
         budget = packet.bridge, packet.share, packet.register(NEXT_HOP_MAC)
-        request = budget, packet.register(NETWORK), packet.register(NEXT_HOP_WORDS[0])
+        words = NEXT_HOP_WORDS if version_of(packet.data) == 6 else NEXT_HOP_WORDS[:1]
+        request = budget, packet.register(NETWORK), tuple(map(packet.register, words))
         if request in self._sent or self._used[budget] >= MAX_REQUESTS:
             return False
         self._sent[request] = now

@@ -18,7 +18,7 @@ from struct import pack, unpack_from
 from os_ken.ofproto import ofproto_v1_4 as ofp
 
 from vswitchctl.drivers.conntrack.packets import Packets
-from vswitchctl.drivers.openflow.arp_limit import ArpLimit
+from vswitchctl.drivers.openflow.arp_limit import ArpLimit, asks_whole_network
 from vswitchctl.drivers.openflow.wire import BUFFER_BYTES, HEADER, MessageType, message, set_meter
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import NICIRA
@@ -231,7 +231,7 @@ class PacketIns:
             packet = parse_packet_in(*item)
             if packet is None:
                 continue
-            if packet.opcode == Opcode.OUTER_NEIGHBOUR and not arp_limit.admit(packet, time.monotonic()):
+            if asks_whole_network(packet) and not arp_limit.admit(packet, time.monotonic()):
                 continue
             listeners = [listener for kind, listener in tuple(self.listeners) if kind == packet.opcode]
             if listeners:

@@ -18,10 +18,10 @@ from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 
 # These numbers are from linux/if_ether.h, linux/if_packet.h, linux/sockios.h and asm-generic/socket.h.
-_ETH_P_ALL = 0x0003
+ETH_P_ALL = 0x0003
 _ETH_P_ARP = 0x0806
 _ETH_P_IPV6 = 0x86DD
-_SOL_PACKET = 263
+SOL_PACKET = 263
 _PACKET_STATISTICS = 6
 _PACKET_QDISC_BYPASS = 20
 _SO_RCVBUFFORCE = 33
@@ -65,11 +65,11 @@ class TapSocket:
     """A packet socket that serves all network devices of the host. The methods may raise OSError."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
+        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
         try:
             bpf.attach(self._socket, _FILTER)
             # Probes bypass the device's qdisc, so that a rate limit cannot delay them.
-            self._socket.setsockopt(_SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
+            self._socket.setsockopt(SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
             try:
                 self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, MAX_BUFFER_BYTES)
             except PermissionError:  # Without privileges, net.core.rmem_max caps the buffer size.
@@ -98,7 +98,7 @@ class TapSocket:
 
     def has_lost_frames(self) -> bool:
         """Check whether the socket's receive buffer has overflowed since the last call."""
-        _, drops = struct.unpack("II", self._socket.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, 8))
+        _, drops = struct.unpack("II", self._socket.getsockopt(SOL_PACKET, _PACKET_STATISTICS, 8))
         return bool(drops)
 
     def close(self) -> None:

@@ -12,13 +12,13 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Interface, PortGroup, Router, Topology
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.reachability.addresses import ROUTABLE, VERSIONS, subnets
+from vswitchctl.reachability.addresses import ROUTABLE, VERSIONS, parse_address, subnets
 from vswitchctl.reachability.filters import Policy, Remote
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import services
 from vswitchctl.reachability.stations import declared_stations, mentioned_vms, stand_ins
 from vswitchctl.reachability.work import TooMuchWork, Work
-from vswitchctl.topology.queries.nat import inner_ends, split_port
+from vswitchctl.topology.queries.nat import Target, inner_ends, is_virtual_target, receiving_ends, split_port
 from vswitchctl.topology.queries.outside_peer import inside_networks
 from vswitchctl.topology.queries.vm_references import parse_reference
 
@@ -59,6 +59,8 @@ def _find_policy_users(
     """Return the target's interface or port group, or all port groups that a future VM could choose."""
     vm = parse_reference(target)
     ends = inner_ends(topology, router, target)
+    if is_virtual_target(topology, target):
+        ends = receiving_ends(topology, router, Target("", parse_address(target)))
     if ends or vm is None:
         return list(filter(None, map(topology.interface, ends)))
     groups = {DEFAULT_GROUP: PortGroup(), **topology.networks[vm.network].portgroups}

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.features.acl.checks import check_interface_acls
 from vswitchctl.features.libvirt_networks.checks_addresses import check_assigned_addresses
+from vswitchctl.features.libvirt_networks.checks_external_dhcp import check_external_dhcp, check_leased_peers
 from vswitchctl.features.qos.checks import check_interface_profile
 from vswitchctl.model.state.joined_nics import libvirt_names
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
@@ -46,4 +47,7 @@ def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
         yield from check_interface_profile(subject, group, None)
 
 
-HOOKS = CheckHooks(layout=(check_libvirt_names, check_assigned_addresses), policy=(check_port_group_policy,))
+HOOKS = CheckHooks(
+    layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp),
+    policy=(check_port_group_policy, check_leased_peers),
+)

@@ -9,6 +9,7 @@ from ipaddress import IPv4Address, ip_address
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from vswitchctl.model.document.dns_records import is_address
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Router
@@ -17,11 +18,15 @@ from vswitchctl.topology.checks.vm_references import check_no_port_number, refer
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.assigned_addresses import assignees
 from vswitchctl.topology.queries.nat import (
+    floating_target,
     forward_address,
     inner_address,
     inner_ends,
+    inner_network,
+    is_virtual_target,
     split_port,
 )
+from vswitchctl.topology.queries.neighbours import find_exclusive_ranges
 from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 from vswitchctl.topology.similar_names import list_some
 
@@ -40,7 +45,7 @@ class _ForwardedPorts(NamedTuple):
 def check_targets(subject: Subject) -> Iterator[Issue]:
     """Check the target of each floating IP and port forward.
 
-    A target must be exactly one interface that has an IPv4 address in one of the router's networks.
+    A target must be a virtual IP, or exactly one interface with an IPv4 address, in the router's networks.
     """
     for name, router in subject.topology.routers.items():
         if router.outside is None:
@@ -67,6 +72,7 @@ def check_targets(subject: Subject) -> Iterator[Issue]:
                     )
                 holders.setdefault(end, address)
         yield from _repeated_references(subject, name, router)
+        yield from _repeated_virtual_ips(subject, name, router)
         yield from _check_forwards(subject, name, router)
 
 
@@ -96,6 +102,46 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
         ip_by_mac.setdefault(reference.mac, address)
 
 
+def _repeated_virtual_ips(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
+    """Report an error if a virtual IP has two floating IPs, one of which may name the VM that declares it."""
+    texts = {text for text in router.floating.values() if is_virtual_target(subject.topology, text)}
+    earlier: dict[str, str] = {}
+    for address in router.floating if texts else ():
+        resolved = floating_target(subject.topology, router, address)
+        if resolved and resolved.inside in texts and earlier.setdefault(resolved.inside, address) != address:
+            yield Issue(
+                ("routers", name, "floating", address),
+                f"virtual IP {resolved.inside} already has the floating IP {earlier[resolved.inside]}",
+                "replace the second floating IP with port forwards (key 'forwards')",
+            )
+
+
+def _check_virtual_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
+    """Check that an interface or a port group behind the router may take the address."""
+    topology = subject.topology
+    if subject.lacks("nodes") or subject.lacks("networks"):
+        return
+    address = IPv4Address(text)
+    network = inner_network(topology, router, int(address))
+    if not network:
+        message = f"the target {text} is in no subnet of this router's networks"
+        yield Issue(path, message, f"choose a target in one of these networks: {list_some(router.networks)}")
+    elif text in topology.networks[network].gateway:
+        message = f"the target {text} is the gateway of network '{network}'"
+        yield Issue(path, message, "write the name of an endpoint, or a virtual IP")
+    elif not any(address in prefix for prefix in find_exclusive_ranges(topology).get(network, ())):
+        end = _endpoint_with_address(subject, router, text)
+        if end:
+            message = f"the target must be an endpoint name, but {text} is an IP address"
+            yield Issue(path, message, f"write the name of the endpoint: '{end}'")
+        else:
+            yield Issue(
+                path,
+                f"the target {text} is no virtual IP, because network '{network}' does not set it apart",
+                f"add 'allowed: {{ip: {text}}}' to each interface or port group that can hold the address",
+            )
+
+
 def _check_joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
     """Check that a VM in a libvirt network can be the target of a floating IP or port forward.
 
@@ -118,7 +164,9 @@ def _check_joining_target(subject: Subject, router: Router, reference: VmName, p
 
 def _check_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
     ends = inner_ends(subject.topology, router, text)
-    if len(ends) > 1:
+    if is_virtual_target(subject.topology, text):
+        yield from _check_virtual_target(subject, router, text, path)
+    elif len(ends) > 1:
         message = (
             f"target '{text}' is ambiguous, because it has {len(ends)} interfaces in the networks of this "
             "router"
@@ -141,12 +189,13 @@ def _explain_unknown_target(subject: Subject, router: Router, text: str, path: P
         remedy = f"choose a target in one of the router's networks: {list_some(router.networks)}"
         yield Issue(path, message, remedy)
         return
-    end = _endpoint_with_address(subject, router, text)
-    if end is None:
-        yield unknown_endpoint(subject, text, path, router.networks)
+    if is_address(text):
+        yield Issue(path, "NAT supports only IPv4", "write the name of an endpoint, or an IPv4 virtual IP")
+    elif is_virtual_target(subject.topology, node):
+        message = f"{shown(text)} has a suffix that is not valid here"
+        yield Issue(path, message, f"write {node}, to which only a port forward can append ':PORT'")
     else:
-        message = f"the target must be an endpoint name, but {text} is an IP address"
-        yield Issue(path, message, f"write the name of the endpoint: '{end}'")
+        yield unknown_endpoint(subject, text, path, router.networks)
 
 
 def _check_target_interface(subject: Subject, router: Router, end: str, path: Path) -> Iterator[Issue]:
@@ -167,10 +216,7 @@ def _check_target_interface(subject: Subject, router: Router, end: str, path: Pa
 
 def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str | None:
     """Return the endpoint behind the router that has the IP address `text`, or None."""
-    try:
-        address = ip_address(text)
-    except ValueError:
-        return None
+    address = ip_address(text)
     for name in router.networks:
         end = subject.addresses.get((name, address))
         if end:
@@ -220,7 +266,7 @@ def _check_forward_targets(
     """
     first, last = forward.ports
     for index, text in enumerate(forward.to):
-        if text in valid_targets:  # The text is a valid endpoint without a port, so nothing is left to check.
+        if text in valid_targets:  # The text is a valid target without a port, so nothing is left to check.
             continue
         where: Path = (*path, "to", index) if len(forward.to) > 1 else (*path, "to")
         end, port = split_port(subject.topology, text)

@@ -27,6 +27,7 @@ from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.nat import (
+    find_floating_ips_without_forwards,
     floating_target,
     forward_address,
     group_routers_by_outside_network,
@@ -279,12 +280,12 @@ def _assign_hosts(
     declared = topology.routers[Section.ROUTERS.name_of(router.owner.entity)]
     if not lans or has_endpoint_as_next_hop(topology, declared):
         return router
-    forwarded = {address for forward in router.forwards for address, _ in forward.targets}
+    movable = {pool_range(text).first for text in find_floating_ips_without_forwards(topology, declared)}
     switch_by_address = _switches_by_inside_address(topology, declared, links)
     floating = []
     for floating_ip in router.floating:
         uplink = _find_lan_uplink(switch_by_address.get(floating_ip.inner), paths[network], lans)
-        if uplink is None or floating_ip.inner in forwarded:
+        if uplink is None or floating_ip.address not in movable:
             # The host that does the router's source NAT translates this address too.
             floating.append(floating_ip._replace(pooled=True))
         elif paths[network].attached[uplink] in here:

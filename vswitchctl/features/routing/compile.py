@@ -15,8 +15,10 @@ from vswitchctl.compiler.layout_parts import host_view
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.features.routing.compile_neighbours import endpoint_neighbours, with_neighbours
 from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
+from vswitchctl.features.routing.compile_open_networks import open_networks
 from vswitchctl.features.routing.compile_routers import RouterPlan
 from vswitchctl.model.document.placement import HOME
+from vswitchctl.model.open_networks import OPEN_NETWORKS
 from vswitchctl.model.switch import Neighbour, NextHop, NextHopProbe, SwitchRouter
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.mtu import find_routed_mtu_limits
@@ -121,6 +123,7 @@ def _all_probes(probes: Mapping[str, Sequence[NextHopProbe]]) -> tuple[NextHopPr
 
 
 HOOKS = CompileHooks(
+    results={OPEN_NETWORKS: open_networks},
     macs=_next_hop_macs,
     networks=Amendment(_set_gateways, _routing),
     switch_fields={"routers": _routers, "next_hops": _next_hops, "next_hop_probes": _bridge_probes},

@@ -14,8 +14,10 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.paths import LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
+from vswitchctl.topology.queries.neighbours import find_exclusive_ranges
 from vswitchctl.topology.queries.routing import (
     AnyAddress,
     AnyNetwork,
@@ -66,7 +68,10 @@ def switch_routers(
 ) -> tuple[tuple[EntryBridges, SwitchRouter], ...]:
     """Return each compiled router together with the bridges that need the router."""
     routers = all_routers(topology)
-    virtual_ip_ranges = find_virtual_ip_ranges(topology) if routers else {}
+    virtual_ip_ranges = dict(find_virtual_ip_ranges(topology)) if routers else {}
+    if not links.open_networks.isdisjoint(virtual_ip_ranges):
+        # In an open network, an interface that may use a whole subnet answers like any other neighbour.
+        virtual_ip_ranges |= only_keys(find_exclusive_ranges(topology), links.open_networks)
     return tuple(
         (
             links.entry_bridges(networks_of(routers[name])),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from openflow_apps.routing.undeclared import UNJUDGED
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.feature_hooks import (
     StageDefinition,
@@ -15,16 +16,18 @@ from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.verdict import answers_echo
 from vswitchctl.model.entity_id import Section
+from vswitchctl.model.open_networks import Origin
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode
-from vswitchctl.pipeline.registers import PUNT_REASON, ROUTER
+from vswitchctl.pipeline.registers import ORIGIN, PUNT_REASON, ROUTER
 from vswitchctl.pipeline.tables import (
     ACL_SET_TO,
     CT_TO,
     FLOATING,
     FLOATING_KNOWN,
+    L2_LOOKUP,
     MTU,
     NAT_IN,
     NEIGHBOUR,
@@ -144,7 +147,7 @@ def _explain_unknown_neighbour(drop: Drop) -> Decision:
 
 
 def _explain_unresolved(drop: Drop) -> Decision:
-    """Explain the drop of a packet whose destination or next hop is an unresolved virtual IP."""
+    """Explain the drop of a packet whose destination or next hop the router has not resolved."""
     origins = drop.origins
     walk = drop.walk
     last = drop.last
@@ -161,6 +164,22 @@ def _explain_unresolved(drop: Drop) -> Decision:
     return drop.with_reason(
         f"no interface has announced {target} by ARP or neighbour discovery; the gateway will try to "
         "resolve the address when real traffic is sent to that address"
+    )
+
+
+def _explain_unjudged(drop: Drop) -> Decision | None:
+    """Explain the drop of a packet that passes no port on which an ACL could judge it."""
+    if drop.step.priority != UNJUDGED:
+        return None
+    causes = {
+        Origin.LAN: "the receiver's network has ACLs",
+        Origin.LAN_WITH_ACLS: "the sender's network has ACLs",
+        Origin.NAT: "the receiver's network has outbound rules",
+    }
+    cause = causes[Origin(drop.walk.register(ORIGIN, drop.last))]
+    return drop.with_reason(
+        f"{cause}, which cannot be applied between an undeclared machine and another system outside the "
+        "switch, so the router does not forward the packet"
     )
 
 
@@ -194,5 +213,6 @@ HOOKS = TraceHooks(
         NEIGHBOUR.id: _explain_unknown_neighbour,
         FLOATING.id: _explain_unknown_neighbour,
         FLOATING_KNOWN.id: _explain_unresolved,
+        L2_LOOKUP.id: _explain_unjudged,
     },
 )

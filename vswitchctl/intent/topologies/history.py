@@ -14,7 +14,7 @@ import base64
 import json
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
@@ -37,7 +37,13 @@ Patch = dict[str, Any]
 """The difference between two topology documents.
 
 The key 'merge' contains an RFC 7396 patch. The optional key 'order' maps a path such as 'topology/nodes' to
-the ordered names at that path.
+the ordered names at that path. The optional key 'era' has the `Era` of the version to which the patch leads.
+"""
+
+Era = Literal["earlier", "upgraded", "current"]
+"""Whether a generation was in force before release 0.13.0, across the upgrade, or only afterwards.
+
+Since that release, routers reach undeclared machines. Earlier releases store no era, and ignore it.
 """
 
 MAX_GENERATIONS: Final = 50

@@ -29,6 +29,9 @@ UNKNOWN_SUMMARY = "no details are available, because an older version of vswitch
 NEW_GENERATION = "next"
 """The name by which later operations of a transaction refer to the row of the new generation."""
 
+_NEWEST_PATCH = encode_patch({"merge": {}, "era": "current"})
+"""The newest generation needs no patch, so its own one only records that this release has stored it."""
+
 INDIRECT = "indirect:"
 """The prefix of the digest of a text that was applied by the web UI or by a rollback."""
 
@@ -164,12 +167,13 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         summary=step.summary,
         host=step.host,
         by=step.by,
+        back=_NEWEST_PATCH,
     )
     is_continuous = past is not None and past.fits(step.before)
     inserts = [new_generation]
     if not is_continuous and step.before:
         # The history lacks the previous version, so add a placeholder to which the user can roll back.
-        back = encode_patch(step.back)
+        back = encode_patch({**step.back, "era": "upgraded"})
         inserts.append(
             _insert("former", step.before, when=0, kind="apply", summary=UNKNOWN_SUMMARY, back=back)
         )
@@ -194,11 +198,12 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         deleted, preserve_text = _expire(past, expired)
         mutations.append(["generations", "delete", ["set", [_uuid(row) for row in deleted]]])
     previous_row = past.rows[past.latest]  # The history is continuous, so this is the previous version.
+    back = encode_patch({**step.back, "era": "current" if previous_row.back else "upgraded"})
     return [
         guard,
         *inserts,
         *preserve_text,
-        _row_operation(previous_row, GENERATION, "update", row={"back": encode_patch(step.back)}),
+        _row_operation(previous_row, GENERATION, "update", row={"back": back}),
         _row_operation(past.row, HISTORY, "update", row=columns),
         _row_operation(past.row, HISTORY, "mutate", mutations=mutations),
     ]

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
-from vswitchctl.intent.topologies.history import Form, apply_patch, decode_patch, document_of, form_of
+from vswitchctl.intent.topologies.history import Era, Form, apply_patch, decode_patch, document_of, form_of
 from vswitchctl.model.derived import DerivedCache
 from vswitchctl.model.state.intent import Generation, Stored
 from vswitchctl.model.topology import Topology
@@ -21,6 +21,7 @@ class Version(NamedTuple):
     entry: Generation
     topology: Topology | None
     sources: Mapping[str, str]
+    era: Era = "current"
 
 
 @dataclass(frozen=True)
@@ -30,7 +31,7 @@ class Past:
     entries: tuple[Generation, ...]
     """The stored generations, oldest first."""
     patches: Mapping[int, str]
-    """The encoded patch that leads back to each generation from the next one."""
+    """The encoded patch that leads back to each generation from the next one, and has its era."""
     latest: Stored | None
     """The topology as it is stored, or None if it is destroyed."""
     present: Stored | None
@@ -44,15 +45,18 @@ class Past:
         reader = _Reader(self.latest)
         form = reader.form
         for entry in reversed(self.entries):
-            if entry.number in self.patches:
-                form = apply_patch(form, decode_patch(self.patches[entry.number]))
+            era: Era = "upgraded"  # An earlier release has left the newest generation without a patch.
+            if self.patches.get(entry.number):
+                patch = decode_patch(self.patches[entry.number])
+                form = form if entry is self.entries[-1] else apply_patch(form, patch)
+                era = patch.get("era", "earlier")
             if numbers is not None and entry.number not in numbers:
                 continue
             try:
                 topology = reader.read(form)
             except ValidationError:
                 return
-            yield Version(entry, topology, form.get("sources", {}))
+            yield Version(entry, topology, form.get("sources", {}), era)
 
 
 def with_own_cache(topology: Topology, cache: DerivedCache) -> Topology:

@@ -210,7 +210,7 @@ class TopologyStore(IntentClient):
             entries = self._history(name)
             stored = self._replica.past(name)
             rows = {} if stored is None else stored.rows
-            patches = {entry.number: rows[entry.number].back for entry in entries[:-1]}
+            patches = {entry.number: rows[entry.number].back for entry in entries if entry.number in rows}
             return Past(entries, patches, self._replica.stored(name), self._replica.intent().get(name))
 
     def document(self, name: str, generation: int) -> tuple[Topology, Mapping[str, str]]:

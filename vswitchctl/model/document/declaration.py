@@ -37,6 +37,7 @@ class KeyOptions:
 
     since: str | None = None
     since_if: Callable[[Any], bool] | None = None
+    later_values: Sequence[tuple[str, Callable[[Any], bool]]] = ()
     refers_to_endpoint: bool = False
     accepts_boolean: bool = False
     schema: Mapping[str, Any] | None = None
@@ -49,6 +50,7 @@ def key(
     *,
     since: str | None = None,
     since_if: Callable[[Any], bool] | None = None,
+    later_values: Sequence[tuple[str, Callable[[Any], bool]]] = (),
     refers_to_endpoint: bool = False,
     accepts_boolean: bool = False,
     schema: Mapping[str, Any] | None = None,
@@ -63,6 +65,7 @@ def key(
         since: The release that introduced the key. Every key that is newer than release 0.2.0 needs it.
         since_if: A test that selects the values which need `since`, if older releases accept other values.
             The test receives each item of a list or mapping separately.
+        later_values: Further pairs of a release and such a test, for a key that has `since`.
         refers_to_endpoint: True if the value is 'node' or 'node:interface', or a list of such names. The
             endpoint must then exist, and its node cannot be removed.
         accepts_boolean: True if a validator converts `true` and `false` to the type of the key.
@@ -83,6 +86,7 @@ def key(
         KeyOptions(
             since=since,
             since_if=since_if,
+            later_values=later_values,
             refers_to_endpoint=refers_to_endpoint,
             accepts_boolean=accepts_boolean,
             schema=schema,

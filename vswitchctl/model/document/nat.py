@@ -76,6 +76,18 @@ def _parse_check(value: object) -> str:
     return value if value.startswith("/") else "tcp"
 
 
+def names_address(target: str) -> bool:
+    """Check whether a NAT target is an IPv4 address, with or without a port."""
+    text, _, _ = target.partition(":")
+    if not text[:1].isdecimal():
+        return False
+    try:
+        IPv4Address(text)
+    except AddressValueError:
+        return False
+    return True
+
+
 Check = Annotated[str, BeforeValidator(_parse_check)]
 OuterAddress = Annotated[str, AfterValidator(_parse_outside_address)]
 Pool = Annotated[str, AfterValidator(_parse_pool)]
@@ -99,12 +111,13 @@ class Forward(ClosedModel):
         min_length=1,
         since="0.3.0",
         since_if=names_joined_vm,
+        later_values=[("0.13.0", names_address)],
         schema=patterns.TEXT,
         examples=["web1:80", ["web1", "web2"]],
         placeholder='"web1:80"',
         description=(
-            "The target of the port forward, as 'node', 'node:interface' or NETWORK/DOMAIN. Append ':PORT' "
-            "if the target listens on a different port. If you list several targets, the router "
+            "The target of the port forward, as 'node', 'node:interface', NETWORK/DOMAIN or a virtual IP. "
+            "Append ':PORT' if the target listens on another port. If you list several targets, the router "
             "distributes the connections among the targets."
         ),
     )

@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import (
     AfterValidator,
     BeforeValidator,
+    StrictBool,
     WithJsonSchema,
 )
 
@@ -169,6 +170,14 @@ class Network(Entity):
         description=(
             "The addresses of joined VMs, by the VM's name in libvirt or by NAME:MAC. The VM need not exist "
             "yet, and no other endpoint gets its addresses. Default: automatic addresses."
+        ),
+    )
+    external_dhcp: StrictBool = key(
+        False,
+        since="0.13.0",
+        description=(
+            "If true, another DHCP server gives out the addresses. A joined VM then gets no automatic "
+            "address, and may use any address unless 'addresses' lists the VM. Default: false."
         ),
     )
     portgroups: dict[Name, PortGroup] = key(

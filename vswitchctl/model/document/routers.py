@@ -9,7 +9,7 @@ from pydantic import StrictBool
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
-from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
+from vswitchctl.model.document.nat import Forward, OuterAddress, Pool, names_address
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
 )
@@ -116,11 +116,12 @@ class Router(Entity):
         default_factory=dict,
         since="0.3.0",
         since_if=names_joined_vm,
+        later_values=[("0.13.0", names_address)],
         schema={"type": "object", "propertyNames": patterns.IPV4, "additionalProperties": patterns.TEXT},
         examples=[{"198.51.100.11": "web1"}],
         description=(
             "The floating IPs (one-to-one NAT), as a mapping from an outside address to a target. Write "
-            "the target as 'node', 'node:interface' or NETWORK/DOMAIN. Default: none."
+            "the target as 'node', 'node:interface', NETWORK/DOMAIN or a virtual IP. Default: none."
         ),
     )
     forwards: Annotated[tuple[Forward, ...], ONE_OR_MANY] = key(

@@ -53,6 +53,9 @@ def _find_releases_of_key(declared: DeclaredKey, instances: list[Any]) -> Iterat
             needs_release = any(value != default for value in values)
         if needs_release:
             yield options.since, declared.name
+    for release, is_new in options.later_values:
+        if any(map(is_new, items)):
+            yield release, declared.name
     if declared.models:
         yield from _find_releases(items)
 

@@ -68,6 +68,7 @@ class NetworkAddresses:
 
     def __init__(self, topology: Topology, network: str) -> None:
         self._pools = _network_pools(topology, [network]).get(network)
+        self._is_external = network in topology.networks and topology.networks[network].external_dhcp
         self._holders = dict[str, object]()
         for end, interface in topology.endpoints().items():
             if interface.network == network:
@@ -96,7 +97,7 @@ class NetworkAddresses:
 
     def keeps(self, holder: object, mac: str, addresses: str) -> bool:
         """Check cheaply that `choose` would return the same addresses, which are separated by spaces."""
-        if self._pools is None:
+        if self._pools is None or self._is_external:
             return False
         lasting = self._pools.find_lasting(mac, addresses)
         if lasting is None:
@@ -113,7 +114,8 @@ class NetworkAddresses:
 
         It gets the addresses that the network has `assigned` to it. In the other subnets, its previous
         addresses (`kept`) are reused if possible. New addresses avoid any address that appears elsewhere in
-        the topology, such as in an ACL rule. Raise Conflict if a subnet is full.
+        the topology, such as in an ACL rule. With `external_dhcp`, it gets only the assigned addresses.
+        Raise Conflict if a subnet is full.
         """
         if self._pools is None:
             return ()
@@ -130,6 +132,7 @@ class NetworkAddresses:
             or pool.held(mac, kept_by_pool.get(pool, ()), self._holders)
             or pool.free(mac, self._holders)
             for pool in self._pools.pools
+            if pool in assigned_by_pool or not self._is_external
         ]
         # DHCP and NAT use only the first IPv4 address of an interface, so an assigned one comes first.
         addresses.sort(key=lambda text: ":" in text or strip_prefix_length(text) not in assigned)

@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterator
 
 from vswitchctl.model.concerns import concerning
+from vswitchctl.model.document.dns_records import is_address
 from vswitchctl.model.identifiers import split_end, split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -20,6 +21,11 @@ MAX_DOMAIN_NAME = 255
 
 The type `DomainName` in `model.document.value_types` has the same limit.
 """
+
+_ADDRESS_REMEDY = (
+    "write the endpoint's name. To use the address itself, write it under 'addresses' in a group, under "
+    "'cidr' in an ACL rule, or alone as the target of NAT or of a DNS record"
+)
 
 
 def endpoint_issues(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
@@ -50,6 +56,9 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
         yield Issue(path, f"{shown(text)} is not a valid reference to a VM", remedy)
     elif not named_ends(subject.topology, text):
         yield from _network_issues(subject, name.network, path)
+        if is_address(domain):
+            message = f"{shown(text)} means a VM whose name is {domain}, and not the VM with that address"
+            yield Issue(path, message, _ADDRESS_REMEDY, "warning", concerning("address-as-name", domain))
 
 
 def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
@@ -122,6 +131,8 @@ def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collecti
     If the user may have meant a libvirt VM, the error shows an example such as 'blue/vm1'. `networks` lists
     the preferred network names for that example.
     """
+    if is_address(text):
+        return Issue(path, f"{text} is an IP address, not an endpoint", _ADDRESS_REMEDY)
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node = split_end(text).node
     in_libvirt = libvirt_names(subject.topology)

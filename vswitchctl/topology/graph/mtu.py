@@ -86,7 +86,7 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
 
     For example, host hv1 routes between network A (MTU 9000) and network B (MTU 1500). Only packets to B can
     be too large, so 'hv1' maps to {'B': 1500}. The outside network of a NAT router counts like its other
-    networks.
+    networks. A guest may ignore a smaller MTU, so networks with VMs can always send 1500 bytes.
     """
     tunnels = _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
@@ -111,18 +111,30 @@ def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, i
 
     def limits_at(place: str) -> Mapping[str, int]:
         limits = {}
+        with_guests = _find_guest_networks(topology, place) if topology.routers else set()
         for router in topology.routers.values():
             names = networks_of(router)
+            from_guests = 0 if with_guests.isdisjoint(names) else DEFAULT_MTU
             # Two are enough to find the largest packet from any network other than a given one.
             sizes_and_sources = ((largest_packet(name, place), name) for name in names)
             two_largest = nlargest(2, sizes_and_sources)
             for name in names:
                 mtu = deliverable_mtu(name, place)
-                if any(mtu < size for size, source in two_largest if source != name):
+                if mtu < from_guests or any(mtu < size for size, source in two_largest if source != name):
                     limits[name] = mtu
         return limits
 
     return limits_at
+
+
+def _find_guest_networks(topology: Topology, place: str) -> set[str]:
+    """Return the networks that VMs can join, and those that have a VM at a place."""
+    places = placement(topology)
+    networks = {name for name, network in topology.networks.items() if network.libvirt}
+    for name, node in topology.nodes.items():
+        if type(node) is Vm and places.get(name, HOME) == place:
+            networks.update(interface.network for interface in node.interfaces.values())
+    return networks
 
 
 def _find_uplink_places(topology: Topology) -> Mapping[str, set[str]]:

@@ -18,8 +18,8 @@ overlay (split horizon), because every bridge has already received the frame.
 A physical LAN connects all switches that have an uplink to the LAN. See `physical_lans.py`.
 
 A packet is routed on its ingress bridge. Each routed network therefore has unicast paths from all ingress
-bridges of its router. If a network has virtual IPs (VRRP), its broadcasts reach these bridges too, so that
-the bridges can learn where each virtual IP is.
+bridges of its router. If a network has virtual IPs (VRRP) or undeclared addresses, its broadcasts reach these
+bridges too, so that the bridges can learn where each address is.
 """
 
 from __future__ import annotations
@@ -74,6 +74,7 @@ from vswitchctl.topology.graph.trees import (
     unicast_graph,
 )
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
+from vswitchctl.topology.queries.neighbours import find_open_networks
 from vswitchctl.topology.queries.routing import networks_of, outer_router, routers_of
 from vswitchctl.topology.queries.virtual_ips import find_virtual_ip_ranges
 
@@ -169,6 +170,7 @@ class LinkIndex:
     - `routers[network]` is the network's router. A NAT outside network has a pseudo-router.
     - `entries[router]` contains the Open vSwitch bridges at which the router's traffic enters.
     - `floating` contains the networks that have virtual IPs.
+    - `open_networks` contains the networks in which a router resolves undeclared addresses.
     - `lans[network][uplink]` is the physical LAN behind the uplink.
     - `failed` contains the failed tunnels and uplinks, as sorted pairs of names.
     - `network_entries[network]` contains the Open vSwitch bridges at which the network's traffic enters.
@@ -188,6 +190,7 @@ class LinkIndex:
     overlays: frozenset[str] = frozenset()
     linux_bridges: tuple[tuple[str, str], ...] = ()
     parallel: ParallelLinks = field(default_factory=dict)
+    open_networks: frozenset[str] = frozenset()
     _members: dict[str, Mapping[Hop, str]] = field(
         default_factory=dict, init=False, repr=False, compare=False
     )
@@ -322,6 +325,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
         routers=routers_of(topology),
         entries=router_entries,
         floating=floating,
+        open_networks=find_open_networks(topology),
         lans=lans,
         failed=failed,
         network_entries=dict(network_entries),
@@ -390,6 +394,7 @@ def network_shape(links: LinkIndex, network: str, further: Collection[str] = ())
     destinations = frozenset(links.attached.get(network, {}).values())
     entries = links.entries.get(links.routers.get(network, ""), frozenset())
     switches = tuple(name for name in links.switches if name not in foreign) if foreign else links.switches
+    learns_addresses = network in links.floating or network in links.open_networks
     return NetworkShape(
         switches=switches,
         linux_bridges=frozenset(name for name, its_network in links.linux_bridges if its_network == network),
@@ -398,7 +403,7 @@ def network_shape(links: LinkIndex, network: str, further: Collection[str] = ())
         uplinks=links.lan_uplinks(network),
         failed=links.failed_in(network),
         destinations=destinations,
-        receiving=destinations.union(further, entries if network in links.floating else ()),
+        receiving=destinations.union(further, entries if learns_addresses else ()),
         entries=entries,
         spares=equal_spares(links.parallel),
     )

@@ -12,17 +12,21 @@ from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.model.derived import derived
-from vswitchctl.model.document.nat import Forward, Range, pool_range
+from vswitchctl.model.document.nat import Forward, Range, names_address, pool_range
 from vswitchctl.model.document.node_index import index_nodes
-from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.topology import EndpointNode, Router, Topology
 from vswitchctl.topology.queries.assigned_addresses import certain_addresses
-from vswitchctl.topology.queries.routing import routes_to_outside
+from vswitchctl.topology.queries.routing import routed_subnets, routes_to_outside
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference, split_reference_port
 
 
 class Target(NamedTuple):
-    """The interface to which NAT forwards packets. `port` is 0 if the destination port is not translated."""
+    """The interface or the virtual IP to which NAT forwards packets.
+
+    `end` is empty for a virtual IP, and `port` is 0 if the destination port is not translated.
+    """
 
     end: str
     address: int
@@ -151,18 +155,18 @@ def floating_target(topology: Topology, router: Router, address: str) -> Target 
 
 
 def find_floating_ips_without_forwards(topology: Topology, router: Router) -> dict[str, str]:
-    """Map each floating IP to its interface. Skip interfaces that also receive forwarded ports."""
-    forwarded = set[str]()
+    """Map each floating IP to its interface. Skip virtual IPs and the targets of port forwards."""
+    forwarded = set[int]()
     for forward in router.forwards:
         for text in forward.to:
             nat_target = target(topology, router, text)
             if nat_target:
-                forwarded.add(nat_target.end)
+                forwarded.add(nat_target.address)
     targets = {address: floating_target(topology, router, address) for address in router.floating}
     return {
         address: nat_target.end
         for address, nat_target in targets.items()
-        if nat_target is not None and nat_target.end not in forwarded
+        if nat_target is not None and nat_target.end and nat_target.address not in forwarded
     }
 
 
@@ -204,7 +208,7 @@ def inner_address(topology: Topology, end: str) -> int | None:
 def target(topology: Topology, router: Router, text: str) -> Target | None:
     """Resolve the target of a port forward, such as 'web1:80'.
 
-    Return None unless the text names exactly one interface, and that interface has an IPv4 address.
+    Return None unless the text is a virtual IP, or names exactly one interface that has an IPv4 address.
     """
     return _target_at(topology, router, *split_port(topology, text))
 
@@ -218,7 +222,41 @@ def future_target(topology: Topology, text: str) -> Target | None:
     return Target(name, int(IPv4Address(ipv4[0])), port) if len(ipv4) == 1 else None
 
 
+def is_virtual_target(topology: Topology, name: str) -> bool:
+    """Check whether a target without its port is a virtual IP. A node with such a name takes precedence."""
+    return ":" not in name and names_address(name) and name not in topology.nodes
+
+
+def has_virtual_target(topology: Topology, router: Router) -> bool:
+    texts = list(router.floating.values())
+    for forward in router.forwards:
+        texts += forward.to
+    return any(is_virtual_target(topology, split_end(text).node) for text in texts)
+
+
+def inner_network(topology: Topology, router: Router, address: int) -> str:
+    """Return the inside network into which a router routes an IPv4 address of its own subnets, or ''."""
+    for name in router.networks:
+        network = topology.networks.get(name)
+        if network and any(IPv4Address(address) in subnet for subnet in routed_subnets(network)):
+            return name
+    return ""
+
+
+def receiving_ends(topology: Topology, router: Router, nat_target: Target) -> tuple[str, ...]:
+    """Return the interface of a target, or all interfaces that can hold its virtual IP."""
+    if nat_target.end:
+        return (nat_target.end,)
+    network = inner_network(topology, router, nat_target.address)
+    address = str(IPv4Address(nat_target.address))
+    interfaces = topology.endpoints().items()
+    declaring = (end for end, nic in interfaces if nic.network == network and address in nic.bare_ips)
+    return possible_holders(topology, network, address) or tuple(declaring)
+
+
 def _target_at(topology: Topology, router: Router, name: str, port: int) -> Target | None:
+    if is_virtual_target(topology, name):
+        return Target("", int(IPv4Address(name)), port)
     ends = inner_ends(topology, router, name)
     address = inner_address(topology, ends[0]) if len(ends) == 1 else None
     return None if address is None else Target(ends[0], address, port)

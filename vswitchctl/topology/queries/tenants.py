@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from functools import partial
+from ipaddress import IPv4Address
 
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.document.device_names import service_end
@@ -27,6 +28,7 @@ from vswitchctl.model.topology import (
     link_name,
 )
 from vswitchctl.runtime.differences import only_keys
+from vswitchctl.topology.queries.nat import inner_network, is_virtual_target
 from vswitchctl.topology.queries.vm_references import tenant_of
 
 MAX_CACHED_TENANTS = 1024
@@ -72,7 +74,8 @@ class TenantPart:
 
     def has_target(self, text: str) -> bool:
         """Return whether the target of a floating IP or a port forward belongs to the tenant."""
-        return _is_target_in(text, self.document.networks, self.document.nodes)
+        own = self.document
+        return _is_target_in(own, own.routers.values(), text, own.networks, own.nodes)
 
 
 @derived(*ALL_SECTIONS, versions=1, variants=MAX_CACHED_TENANTS)
@@ -102,7 +105,7 @@ def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
         groups=only_keys(topology.groups, groups),
         acls=only_keys(topology.acls, acls),
         routers={
-            name: _hide_foreign_parts(router, networks, nodes)
+            name: _hide_foreign_parts(topology, router, networks, nodes)
             for name, router in topology.routers.items()
             if router.tenant == tenant
         },
@@ -168,9 +171,11 @@ def _select_groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     }
 
 
-def _hide_foreign_parts(router: Router, networks: Collection[str], nodes: Collection[str]) -> Router:
+def _hide_foreign_parts(
+    topology: Topology, router: Router, networks: Collection[str], nodes: Collection[str]
+) -> Router:
     """Return a copy of the router that hides the networks and NAT targets of other tenants."""
-    is_own = partial(_is_target_in, networks=networks, nodes=nodes)
+    is_own = partial(_is_target_in, topology, [router], networks=networks, nodes=nodes)
     return router.model_copy(
         update={
             "networks": tuple(name for name in router.networks if name in networks),
@@ -182,14 +187,24 @@ def _hide_foreign_parts(router: Router, networks: Collection[str], nodes: Collec
     )
 
 
-def _is_target_in(text: str, networks: Collection[str], nodes: Collection[str]) -> bool:
-    """Return whether a NAT target refers to one of the given nodes or networks.
+def _is_target_in(
+    topology: Topology,
+    routers: Collection[Router],
+    text: str,
+    networks: Collection[str],
+    nodes: Collection[str],
+) -> bool:
+    """Return whether a NAT target of one of the routers refers to one of the given nodes or networks.
 
-    The target begins with a node's name or with 'NETWORK/'.
+    The target begins with a node's name, a virtual IP or 'NETWORK/'.
     """
     if "/" in text:
         return split_portgroup(text).network in networks
-    return split_end(text).node in nodes
+    name = split_end(text).node
+    if is_virtual_target(topology, name):
+        address = int(IPv4Address(name))
+        return any(inner_network(topology, router, address) in networks for router in routers)
+    return name in nodes
 
 
 def _entities(document: Topology, ends: dict[str, Interface]) -> Iterator[EntityId]:

@@ -56,7 +56,8 @@ def add_rule(draft: Draft) -> None:
 def guard_floating_ip(draft: Draft) -> None:
     """Admit only the outside, or only the outside networks, to the target of a floating IP."""
     _, router = draft.choose_router()
-    for name in list(router["floating"].values())[:1]:
+    named = [name for name in router["floating"].values() if name in draft.document["nodes"]]
+    for name in named[:1]:
         peer = draft.random.choice(("outside", "outside", "198.51.100.0/23"))
         interface = draft.document["nodes"][name]["interfaces"]["eth0"]
         _insert_rule(draft, name, interface, {"direction": "in", "action": "allow", "from": peer})

@@ -30,11 +30,23 @@ def _toggle_route(router: Document, route: Document) -> None:
         router["routes"].append(route)
 
 
+def _choose_target(draft: Draft, router: Document) -> str:
+    """Return the name of an endpoint, or a virtual IP that it may use from now on, which may be vacant."""
+    name, interface = draft.choose_interface(router["networks"])
+    if draft.random.random() < 0.85:
+        return name
+    _, other = draft.choose_interface([interface["network"]])
+    address: str = other["ip"][0].partition("/")[0]
+    virtual_ip = address.rpartition(".")[0] + ".100" if other is interface else address
+    interface["allowed"] = [{"ip": virtual_ip}]
+    return virtual_ip
+
+
 def change_floating_ip(draft: Draft) -> None:
     number, router = draft.choose_router()
     address = _choose_outer_address(draft, number, router)
     if router["floating"].pop(address, None) is None or draft.random.random() < 0.5:
-        router["floating"][address] = draft.choose_interface(router["networks"])[0]
+        router["floating"][address] = _choose_target(draft, router)
 
 
 def add_forward(draft: Draft) -> None:
@@ -42,7 +54,7 @@ def add_forward(draft: Draft) -> None:
     random = draft.random
     number, router = draft.choose_router()
     inner_port = random.choice(("", ":21", ":23"))
-    targets = {draft.choose_interface(router["networks"])[0] for _ in range(random.choice((1, 1, 2)))}
+    targets = {_choose_target(draft, router) for _ in range(random.choice((1, 1, 2)))}
     forward = {
         "port": random.choice(PORT_RANGES),
         "protocol": "udp" if draft.protocol == "udp" else "tcp",
@@ -113,7 +125,7 @@ def add_office(draft: Draft) -> None:
         _, router = draft.choose_router()
         draft.add_routed_network(router, "office", router["tenant"], ["192.168.8.0/24"])
         draft.add_endpoint("pc", "office", 11, draft.choose_bridge())
-        if draft.random.random() < 0.6:  # A router answers an undeclared system only if it is a next hop.
+        if draft.random.random() < 0.6:  # Otherwise, the file does not mention the system on the LAN.
             router["routes"].append(dict(_BRANCH_ROUTE))
     if nodes.pop("up-office", None) is None:
         draft.add_uplink("office", draft.choose_bridge())

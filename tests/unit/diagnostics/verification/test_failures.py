@@ -145,9 +145,15 @@ def test_an_exit_host_is_a_weak_point_of_the_other_hosts() -> None:
 
 
 def test_an_endpoint_loses_only_the_lans_to_which_it_has_a_way() -> None:
-    topology = stored((TOPOLOGIES / "web-shop.yaml").read_text()).topology
-    point = find_weak_points(topology).weak_points[0]
-    assert {cut.network for cut in point.cuts_off if "try-web:eth0" in cut.endpoints} == {"outside", "web"}
+    def lost_lans(text: str) -> set[str]:
+        point = find_weak_points(stored(text).topology).weak_points[0]
+        return {cut.network for cut in point.cuts_off if "try-web:eth0" in cut.endpoints}
+
+    routed = (TOPOLOGIES / "web-shop.yaml").read_text()
+    assert lost_lans(routed) == {"outside", "web", "db"}
+    apart = routed.partition("\nexpect:")[0].replace("[web, db]", "[web]")
+    apart = apart.replace("    gateway: 10.2.0.1\n", "")
+    assert lost_lans(apart) == {"outside", "web"}
 
 
 def test_the_only_next_hop_is_a_weak_point() -> None:

@@ -13,6 +13,7 @@ from openflow_apps.health_checks import (
     NAMESPACE_GATEWAY,
     NAMESPACE_MAC,
     BridgeProbes,
+    Holder,
     ProbedNetwork,
     ProbedTarget,
     ProbeLinks,
@@ -45,6 +46,7 @@ from vswitchctl.model.state.target_probes import ProbeKey, TargetProbe
 from vswitchctl.model.switch import SwitchNat
 from vswitchctl.model.topology import LinuxBridge, Topology, device_name
 from vswitchctl.runtime.grouping import without_duplicates
+from vswitchctl.topology.queries.nat import receiving_ends
 
 MAX_MTU: Final = 1280
 """The largest MTU of a probe namespace. Probes receive no ICMP errors, so they must fit into any tunnel."""
@@ -186,25 +188,27 @@ def _locate_target(
     network: ProbedNetwork,
     prober: ProbePort | None,
 ) -> ProbedTarget:
-    """Return a target together with the ports that lead from a bridge to the target."""
-    paths = plan.paths[checked.network]
-    end, address, _ = checked.target
+    """Return a target together with the ports that lead from a bridge to its possible holders."""
+    ends = receiving_ends(plan.topology, plan.topology.routers[checked.router], checked.target)
+    return ProbedTarget(
+        network=network,
+        address=checked.target.address,
+        port=checked.port,
+        gateway=checked.gateway,
+        holders=tuple(_locate_holder(plan, numbers, bridge, checked.network, end) for end in ends),
+        prober=prober,
+    )
+
+
+def _locate_holder(plan: ForwardingPlan, numbers: PortNumbers, bridge: str, network: str, end: str) -> Holder:
+    paths = plan.paths[network]
     # An unknown switch or peer is '', which has no port number.
     switch = paths.attached.get(end, "")
     peer = end if switch == bridge else paths.next_hop.get((bridge, switch), "")
     ofport = numbers.get((bridge, peer))
     # The edge port reaches the target without another Open vSwitch bridge: directly or by a Linux bridge.
     linux_bridge_port = ofport if _is_linux_bridge(plan, peer) else None
-    return ProbedTarget(
-        network=network,
-        mac=plan.ends[end].mac,
-        address=address,
-        port=checked.port,
-        gateway=checked.gateway,
-        ofport=ofport,
-        edge_ofport=numbers.get((bridge, end), linux_bridge_port),
-        prober=prober,
-    )
+    return Holder(plan.ends[end].mac, ofport, edge_ofport=numbers.get((bridge, end), linux_bridge_port))
 
 
 @step(probers, checked_targets, bridge_nats, FAILED_PROBES, compare=True)

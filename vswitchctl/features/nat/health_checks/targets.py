@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.target_probes import ProbeKey
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology.graph.paths import LinkIndex
-from vswitchctl.topology.queries.nat import Target, forward_address, target
+from vswitchctl.topology.queries.nat import Target, forward_address, inner_network, target
 from vswitchctl.topology.queries.routing import routed_subnets
 
 
@@ -51,10 +51,10 @@ def find_checked_targets(topology: Topology) -> Iterator[CheckedTarget]:
             outside = f"{IPv4Address(forward_address(router, forward) or 0)}:{forward.port}"
             for text in dict.fromkeys(forward.to):
                 resolved = target(topology, router, text)
-                interface = topology.interface(resolved.end) if resolved else None
-                if resolved is None or interface is None or interface.network not in topology.networks:
+                network = _find_network(topology, router, resolved) if resolved else ""
+                if resolved is None or network not in topology.networks:
                     continue
-                is_own = topology.networks[interface.network].tenant == router.tenant
+                is_own = topology.networks[network].tenant == router.tenant
                 yield CheckedTarget(
                     topology=topology.name,
                     router=name,
@@ -62,12 +62,17 @@ def find_checked_targets(topology: Topology) -> Iterator[CheckedTarget]:
                     outside=outside,
                     text=text,
                     target=resolved,
-                    network=interface.network,
+                    network=network,
                     port=resolved.port or forward.ports[0],
-                    gateway=_find_gateway(topology, interface.network, IPv4Address(resolved.address)),
+                    gateway=_find_gateway(topology, network, IPv4Address(resolved.address)),
                     check=forward.check,
                     entity=Section.ROUTERS.id(name) if is_own else "",
                 )
+
+
+def _find_network(topology: Topology, router: Router, resolved: Target) -> str:
+    interface = topology.interface(resolved.end)
+    return interface.network if interface else inner_network(topology, router, resolved.address)
 
 
 def _find_gateway(topology: Topology, network: str, address: IPv4Address) -> int:
