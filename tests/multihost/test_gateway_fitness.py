@@ -126,7 +126,7 @@ def test_an_empty_network_or_a_vlan_that_all_hosts_lose_moves_nothing(lab: NatSi
             time.sleep(COMPARE_TIME + HANDOVER_TIME)
             lab.apply(THREE_HOSTS)
         with lab.dropping(f"vlan id {DB_VLAN}"):
-            check_status(lab, "lacks a VLAN that the NAT router needs")
+            check_status(lab, "of network db on host hv2 have lost the outside")
             time.sleep(COMPARE_TIME + HANDOVER_TIME)
         time.sleep(PROBATION_TIME + COMPARE_TIME)
     assert history(lab, "outside") == before

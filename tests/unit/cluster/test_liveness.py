@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import socket
 from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.daemons.liveness import is_daemon_running, is_daemon_working, is_host_alive
+from vswitchctl.cluster.daemons.liveness import (
+    is_daemon_running,
+    is_daemon_working,
+    is_host_alive,
+    may_take_over,
+)
 from vswitchctl.errors import ApplyError, InternalError, NotFound, RetryableError, Unreachable
 
 
@@ -37,3 +43,20 @@ def test_a_host_that_replies_with_an_error_keeps_its_vms(error: type[Exception],
         raise error("the request failed")
 
     assert is_host_alive(SimpleNamespace(ask=ask), "hv2") is is_alive
+
+
+def test_a_silent_daemon_counts_as_stopped_only_if_its_host_can_be_reached() -> None:
+    def ask(*_: object) -> None:
+        raise Unreachable("timed out")
+
+    with socket.socket() as daemon:
+        daemon.bind(("127.0.0.1", 0))
+        address = daemon.getsockname()
+        hosts = {"hv2": SimpleNamespace(address=f"127.0.0.1:{address[1]}")}
+        peers = SimpleNamespace(ask=ask, registered=lambda: hosts)
+        assert not may_take_over(peers, "hv2"), "the port is closed"
+        daemon.listen(0)
+        assert not may_take_over(peers, "hv2"), "the daemon hangs"
+        # Linux drops further SYNs while the queue of the listener is full, like a cut cable.
+        with socket.create_connection(address):
+            assert may_take_over(peers, "hv2")

@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.cluster.daemons.planned_absence import probe_daemon
 from vswitchctl.errors import NotFound, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.runtime.time_scale import scaled
@@ -27,6 +28,24 @@ def is_daemon_working(peers: Peers, host: str) -> bool:
     except VswitchctlError:
         return False
     return True
+
+
+def may_take_over(peers: Peers, host: str) -> bool:
+    """Check whether a host's daemon works, or cannot be asked because no packet gets through to the host.
+
+    A host without its management network would otherwise take all its peers for stopped, and run a gateway
+    beside the one that they have elected.
+    """
+    if is_daemon_working(peers, host):
+        return True
+    try:
+        registration = peers.registered().get(host)
+    except Unreachable:
+        return True
+    if registration is None or not registration.address:
+        return False
+    error = probe_daemon(registration.address, FAILOVER_TIMEOUT)
+    return error is not None and not isinstance(error, ConnectionRefusedError)
 
 
 def is_host_alive(peers: Peers, host: str) -> bool:

@@ -29,8 +29,13 @@ class PlannedAbsence(HostUnreachable):
 
 def is_switched_off(address: str) -> bool:
     """Check whether nothing accepts a connection at a daemon's 'ADDRESS:PORT'."""
+    return probe_daemon(address, PROBE_TIMEOUT) is not None
+
+
+def probe_daemon(address: str, seconds: float) -> OSError | None:
+    """Return the reason why a daemon's 'ADDRESS:PORT' accepts no connection, or None if none is found."""
     ip, port = split_socket_address(address)
     # The host itself has written its address. If it is invalid, the probe would prove nothing.
     if not port.isdecimal() or int(port) > MAX_PORT:
-        return False
-    return probe_port((ip.strip("[]"), int(port)), PROBE_TIMEOUT) is not None
+        return None
+    return probe_port((ip.strip("[]"), int(port)), seconds)

@@ -21,9 +21,24 @@ def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]
     return *host_causes(host), uplink_cause(host, topology.name, Section.NODES.id(uplink))
 
 
+def underlay_cause(place: str) -> str:
+    """Return the root cause ID for a host that cannot reach any other host through its tunnels."""
+    return f"underlay:{place}"
+
+
+def tunnel_cause(*places: str) -> str:
+    """Return the root cause ID that means "the tunnels between these two hosts have failed"."""
+    return ":".join(("tunnel", *sorted(places)))
+
+
+def link_cause(topology: str, ends: tuple[str, str]) -> str:
+    """Return the root cause ID that means "this link between two bridges has failed or is held down"."""
+    return f"{LINK}{topology}/{'--'.join(ends)}"
+
+
 def flapping_cause(topology: str, ends: tuple[str, str], network: str = "") -> str:
     """Return the root cause ID that means "this link flaps", or with `network`, "this network on it"."""
-    return f"{LINK}{topology}/{'--'.join(ends)}{FLAPS} {network}".rstrip()
+    return f"{link_cause(topology, ends)}{FLAPS} {network}".rstrip()
 
 
 def dhcp_cause(host: str, topology: str, network: str) -> str:

@@ -13,7 +13,7 @@ The election uses these terms:
 - An uplink's `mark` is the ID of its heartbeats while it is ready. It announces a lower priority, or *steps
   back*, by changing the lowest bits of that ID, which are its *handicaps*.
 - Its `Standing` is the handicap for all networks, such as maintenance. It can also be *unfit* for the NAT of
-  a single outside network, if it lacks a VLAN that the router needs.
+  a single outside network, if it reaches no other host in a network of the router (`inside_networks.py`).
 - *Probation* is the time for which a recovered host waits before it takes its gateways back, like the preempt
   delay of a router. A *pinned* uplink keeps its gateways for a moment, whatever it hears
   (`uplink_timers.py`).

@@ -144,7 +144,7 @@ def describe_handicap(
     if key in state.stopped:
         return f"the daemon of {host} does not reply"
     if weight >= _UNFIT:
-        return f"{host} has lost a VLAN that the NAT router needs"
+        return f"{host} has lost a VLAN or the tunnels that the NAT router needs"
     if weight == _PENALTIES[Standing.MAINTENANCE]:
         return f"{host} is in maintenance or shutting down"
-    return f"{host} has only just returned" if weight else ""
+    return f"{host} has only just returned, or cannot serve a router" if weight else ""

@@ -12,11 +12,26 @@ from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from math import inf
 from pathlib import Path as FilePath
 
-from vswitchctl.features.lan.election import Contest, ids_of, is_established, penalty, reports_unfit
-from vswitchctl.features.lan.inside_networks import lacking_inside_networks
+from vswitchctl.features.lan.election import (
+    Contest,
+    heard_standing,
+    ids_of,
+    is_established,
+    penalty,
+    reports_unfit,
+)
+from vswitchctl.features.lan.handover import MISSING_COPIES
+from vswitchctl.features.lan.inside_networks import (
+    LINK_INPUTS,
+    dead_links,
+    find_lost_networks,
+    flapping_links,
+    unserved_gateways,
+)
 from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
 from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, list_seats
@@ -32,6 +47,7 @@ from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
 from vswitchctl.reconcile.workers import PassWorker, query
 from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.grouping import group_by
+from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED
 
 
 def choose_heartbeat_networks(seat: Seat, reach: Reach, current: Collection[str]) -> frozenset[str]:
@@ -101,6 +117,24 @@ def _has_ready_peer(seat: Seat, network: str, state: UplinkElection, heard: Coll
     return any(penalty(seat.contests[network], peer, state, heard) == 0 for peer in seat.peers(network))
 
 
+def _has_flawless_peer(seat: Seat, networks: Collection[str], heard: Collection[int]) -> bool:
+    """Return whether a peer in one of the networks reports no fault at all."""
+    peers = chain.from_iterable(map(seat.peers, networks))
+    return any(heard_standing(peer.mark, heard) is Standing.READY for peer in peers)
+
+
+def _awaited_copies(seat: Seat, snapshot: Snapshot) -> set[str]:
+    """Return the outside networks whose gateway host works, and has connections that this host lacks."""
+    awaited = set()
+    for network in seat.outside:
+        if (seat.uplink.topology, network) in snapshot.fact(MISSING_COPIES):
+            active = seat.ranking(network, snapshot)[0]
+            is_peer = active.host != seat.uplink.host
+            if is_peer and heard_standing(active.mark, seat.heard(snapshot)) is Standing.READY:
+                awaited.add(network)
+    return awaited
+
+
 def _awaits_peers(seat: Seat, snapshot: Snapshot) -> bool:
     """Return whether a silent peer may be alive, but sends its heartbeats in a VLAN that the uplink lacks."""
     reach = snapshot.fact(REACH).get(seat.key)
@@ -143,7 +177,15 @@ def _sessions(loop: LoopHandle, snapshot: Snapshot) -> frozenset[str]:
 class Elector(PassWorker):
     """A thread-safe worker that publishes `ELECTIONS`, and saves them for the next daemon."""
 
-    reads = (*SEAT_INPUTS, "last_pass.stale", REACH, STOPPED_STANDBYS, _sessions)
+    reads = (
+        *SEAT_INPUTS,
+        *LINK_INPUTS,
+        "last_pass.stale",
+        REACH,
+        STOPPED_STANDBYS,
+        MISSING_COPIES,
+        _sessions,
+    )
 
     def __init__(self, loop: LoopHandle, state_dir: FilePath) -> None:
         super().__init__("election of gateways", self._update, loop)
@@ -242,6 +284,7 @@ class Elector(PassWorker):
                 active=_active_networks(seat, snapshot) - unusable,
                 remembered=remember_heartbeats(seat, state, reach or Reach(), seat.heard(snapshot)),
                 unusable=unusable,
+                lost=self._find_lost(seat, stored, snapshot, now),
             )
             state = self._judge_networks(seat, state, stored, snapshot, now)
             uplinks[seat.uplink.name] = self._advance(seat, state, stored, snapshot, now)
@@ -260,29 +303,46 @@ class Elector(PassWorker):
             has_incumbent = any(is_established(peer.mark, heard) for peer in seat.all_peers())
             timers.admit(needs_probation=has_incumbent and not is_just_created)
 
+    def _find_lost(self, seat: Seat, stored: Stored, snapshot: Snapshot, now: float) -> frozenset[str]:
+        """Return the networks behind the gateways in which the uplink reaches no other host."""
+        reach = snapshot.fact(REACH).get(seat.key, Reach())
+        failed = dead_links(stored, snapshot) | flapping_links(stored, snapshot)
+        lost_vlans = find_lost_networks(stored, seat, reach, NONE_FAILED)
+        lost = find_lost_networks(stored, seat, reach, failed)
+        # A standby host must not call itself unfit just before it takes over from a restarted peer.
+        is_confirmed = self._timers[seat.key].is_confirmed(now, has_lost_links=lost != lost_vlans)
+        return lost if is_confirmed else lost_vlans
+
     def _judge_networks(
         self, seat: Seat, state: UplinkElection, stored: Stored, snapshot: Snapshot, now: float
     ) -> UplinkElection:
-        """Return the state with the standing and the handicaps that follow from missing VLANs.
+        """Return the state with the standing and the handicaps that follow from lost networks.
 
         An outside network is faulty if nothing replies in it. It is lacking if the uplink lacks one of the
         inside networks behind it, which may make it faulty too. The timers turn faulty networks into unfit
-        ones, whose NAT the uplink leaves to its peers.
+        ones, whose NAT the uplink leaves to its peers. Their probation begins once it has their connections.
         """
         timers = self._timers[seat.key]
         reach = snapshot.fact(REACH).get(seat.key, Reach())
-        lacking = lacking_inside_networks(stored, seat, reach)
-        faulty = set(reach.isolated)
+        heard = seat.heard(snapshot)
+        unserved = unserved_gateways(stored.topology, seat, state.lost)
+        lacking = unserved & seat.outside
+        faulty = set(reach.isolated | (state.unfit & _awaited_copies(seat, snapshot)))
         is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
         for network in lacking:
-            # If all hosts have lost the VLAN, moving the gateway would not help. The active host therefore
+            # If all hosts have lost the network, moving the gateway would not help. The active host thus
             # keeps it until a peer has stayed ready for a while. The changed standing makes the peers probe.
             is_kept = network in state.active and self._loop.host not in stored.maintenance
-            has_successor = _has_ready_peer(seat, network, state, seat.heard(snapshot))
+            has_successor = _has_ready_peer(seat, network, state, heard)
             if not is_kept or (has_successor and not is_comparing):
                 faulty.add(network)
         unfit = timers.unfit(now, faulty) & seat.outside
-        return replace(state, unfit=unfit, standing=Standing.CUT_OFF if unfit or lacking else Standing.READY)
+        # The heartbeats have no bits for a gateway without NAT, so the uplink steps back as a whole.
+        is_outdone = timers.is_outdone(
+            now, has_better_peer=_has_flawless_peer(seat, unserved - lacking, heard)
+        )
+        standing = Standing.CUT_OFF if unfit or unserved else Standing.READY
+        return replace(state, unfit=unfit, is_outdone=is_outdone, standing=standing)
 
     def _advance(
         self, seat: Seat, state: UplinkElection, stored: Stored, snapshot: Snapshot, now: float
@@ -299,7 +359,8 @@ class Elector(PassWorker):
         # The peers leave out an uplink that the database calls failed, so they would not yield to it.
         is_left_out = any(seat.uplink.name in link for link in stored.recovered)
         is_away = in_maintenance or is_down or is_left_out or seat.is_flapping(snapshot)
-        if timers.is_returning(now, is_away=is_away):
+        awaits_copy = timers.is_on_probation(now) and bool(_awaited_copies(seat, snapshot))
+        if timers.is_returning(now, is_away=is_away or state.is_outdone or awaits_copy):
             state = replace(state, standing=Standing.MAINTENANCE if in_maintenance else Standing.RETURNING)
         # The standings after CUT_OFF are RETURNING and MAINTENANCE, and a higher one is worse.
         is_leaving = state.standing > Standing.CUT_OFF and state.standing > before.standing

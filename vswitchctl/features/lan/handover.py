@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from vswitchctl.features.lan.election import describe_handicap
@@ -15,6 +16,11 @@ UNCOPIED_NETWORKS: Final = Fact(
     "the topologies and outside networks whose NAT connections only this host may have",
     frozenset[tuple[str, str]](),
 )
+
+MISSING_COPIES: Final = Fact[Mapping[tuple[str, str], bool]](
+    "the topologies and outside networks whose NAT connections this standby host has not copied", {}
+)
+"""The value is true if the attempts have failed for longer than a restart of a daemon would explain."""
 
 
 class RemainingGateway(NamedTuple):
@@ -83,9 +89,10 @@ def wait_for_handover(loop: LoopHandle, timeout: float) -> list[RemainingGateway
 def is_back_in_service(loop: LoopHandle) -> bool:
     """Return whether this host has ended its probation after a return. Raises Unreachable.
 
-    A host that lacks a VLAN counts as back in service, because waiting would not bring the VLAN back.
+    A host that lacks a network counts as back in service, because waiting would not bring it back.
     """
     snapshot = loop.snapshot()
     seats = list_seats(loop.read_intent(), loop.host)
     in_service = (Standing.READY, Standing.CUT_OFF)
-    return all(seat.state(snapshot).standing in in_service for seat in seats if seat.contests)
+    states = (seat.state(snapshot) for seat in seats if seat.contests)
+    return all(state.standing in in_service or state.is_outdone for state in states)

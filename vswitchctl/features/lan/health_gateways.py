@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.health.causes import flapping_cause, uplink_causes
+from vswitchctl.diagnostics.health.causes import flapping_cause, host_causes, uplink_causes
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.features.lan.election import Candidate, heard_standing
 from vswitchctl.features.lan.gateway_layout import Gateway, gateways_of
+from vswitchctl.features.lan.handover import MISSING_COPIES
+from vswitchctl.features.lan.health_way_back import find_broken_ways, link_causes
+from vswitchctl.features.lan.inside_networks import dead_links, flapping_links, unserved_gateways
 from vswitchctl.features.lan.peer_reach import REACH, Reach
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.state.gateways import UplinkElection
+from vswitchctl.model.state.gateways import Standing, UplinkElection
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_verdicts import Symptom
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, switch_cause, vlan_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.paths import pair, wires
 from vswitchctl.topology.queries.infrastructure import infrastructure
@@ -64,7 +70,9 @@ class GatewayObserver:
             elif seat is None:
                 yield _view(topology, gateway)(severity=Health.OK)
             else:
-                yield _judge_seat(topology, _with_seat(gateway, seat), seat, loop_snapshot)
+                yield _judge_seat(
+                    snapshot.intent[topology.name], _with_seat(gateway, seat), seat, loop_snapshot
+                )
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
@@ -132,8 +140,9 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
     )
 
 
-def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault:
+def _judge_seat(stored: Stored, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault:
     """Return the health of a gateway that can fail over. Its bridges must have OpenFlow sessions."""
+    topology = stored.topology
     network = gateway.network
     contest = seat.contests[network]
     local = contest.own
@@ -172,17 +181,60 @@ def _judge_seat(topology: Topology, gateway: Gateway, seat: Seat, snapshot: Snap
                 remedy=_FORWARD_HEARTBEATS,
                 cause=f"heartbeats:{topology.name}",
             )
-    lost = sorted(reach.lost)
-    if network in state.unfit and lost:
+    return (
+        _judge_way_back(stored, gateway, seat, snapshot)
+        or _judge_handicap(stored, gateway, seat, snapshot)
+        or judge_gateway(topology, gateway, heard, state, is_active)
+    )
+
+
+def _judge_way_back(stored: Stored, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault | None:
+    """Return a fault if the active gateway host of an outside network cannot deliver some replies."""
+    network = gateway.network
+    contest = seat.contests[network]
+    active = contest.own if seat.is_active(network, snapshot) else seat.ranking(network, snapshot)[0]
+    broken = find_broken_ways(stored, seat, network, active, snapshot) if contest.translates else []
+    if not broken:
+        return None
+    hosts = _list_names("host", (way.host for way in broken))
+    networks = _list_names("network", (way.network for way in broken))
+    return _view(stored.topology, gateway)(
+        severity=Health.DOWN,
+        reason=f"the endpoints of {networks} on {hosts} have lost the outside, because the active gateway "
+        f"host {active.host} cannot deliver the replies from network {network} to them",
+        remedy=f"Repair the VLANs or the tunnels between host {active.host} and {hosts}.",
+        cause=f"way-back:{stored.topology.name}/{network}:{seat.uplink.host}",
+        explained_by=without_duplicates(chain.from_iterable(way.causes for way in broken)),
+    )
+
+
+def _judge_handicap(stored: Stored, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault | None:
+    """Return a fault if this host leaves a gateway to its peers for longer than a probation."""
+    topology = stored.topology
+    network = gateway.network
+    host = seat.uplink.host
+    state = seat.state(snapshot)
+    if network not in state.unfit and state.standing is not Standing.RETURNING:
+        return None
+    view = partial(_view(topology, gateway), severity=Health.DEGRADED, cause=f"heartbeats:{topology.name}")
+    subject = f"gateway {gateway.address} of network {network} has lost redundancy: host {host}"
+    # The check of links reports the flapping, and the links may work at present.
+    if network in unserved_gateways(topology, seat, state.lost) and not flapping_links(stored, snapshot):
+        networks = _list_names("network", state.lost)
+        vlan_causes = (vlan_cause(topology.name, name) for name in sorted(state.lost))
         return view(
-            severity=Health.DEGRADED,
-            reason=f"gateway {gateway.address} of network {network} has lost redundancy: host {local.host} "
-            "lacks a VLAN that the NAT router needs",
-            remedy=f"Allow the VLANs of these networks on the physical switches: {', '.join(lost)}.",
-            cause=f"heartbeats:{topology.name}",
-            explained_by=tuple(vlan_cause(topology.name, name) for name in lost),
+            reason=f"{subject} reaches no other host in {networks}, which the router needs",
+            remedy=f"Repair the VLANs or the tunnels that carry {networks} to host {host}.",
+            explained_by=(*vlan_causes, *link_causes(topology, dead_links(stored, snapshot))),
         )
-    return judge_gateway(topology, gateway, heard, state, is_active)
+    if snapshot.fact(MISSING_COPIES).get((topology.name, network)):
+        active = seat.ranking(network, snapshot)[0].host
+        return view(
+            reason=f"{subject} cannot copy the NAT connections of host {active}, and so stays on standby",
+            remedy=f"Check the management network and the daemons of the hosts {host} and {active}.",
+            explained_by=(*host_causes(active), *host_causes(host)),
+        )
+    return None
 
 
 class _Obstacle(NamedTuple):
@@ -193,9 +245,13 @@ class _Obstacle(NamedTuple):
     remedy: str
 
 
+def _list_names(noun: str, names: Iterable[str]) -> str:
+    distinct = sorted(set(names))
+    return f"{noun}{'' if len(distinct) == 1 else 's'} {', '.join(distinct)}"
+
+
 def _name_hosts(peers: Sequence[Candidate]) -> str:
-    hosts = sorted({peer.host for peer in peers})
-    return f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
+    return _list_names("host", (peer.host for peer in peers))
 
 
 def _find_worst_fault(

@@ -1,35 +1,96 @@
-"""Find the NAT routers that an uplink cannot serve, because it lacks the VLAN of an inside network."""
+"""Find the gateways that an uplink cannot serve, because its host is cut off in a network behind them.
+
+The rule is the same whether a VLAN or tunnels carry that network: it is lost if no other host can be reached
+in it. Each host decides from its own probes and BFD sessions, so it needs no database.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
+from typing import Final
 
 from vswitchctl.features.lan.peer_reach import Reach
 from vswitchctl.features.lan.seats import Seat
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.link_verdicts import Symptom
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks, failed_in_network, held_links
 from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.graph.splits import joined_switches
 from vswitchctl.topology.queries.infrastructure import infrastructure
 
+LINK_INPUTS: Final = ("last_pass.desired.tunnels", "last_pass.desired.monitored_links")
+"""The inputs that a worker needs for `dead_links`, in addition to `SEAT_INPUTS`."""
 
-def lacking_inside_networks(stored: Stored, seat: Seat, reach: Reach) -> frozenset[str]:
-    """Return the outside networks whose replies the uplink could not deliver to other hosts.
 
-    An inside network counts only if another host has an endpoint in it, so an empty network moves nothing.
-    Nor does it count while it takes a detour.
+def dead_links(stored: Stored, snapshot: Snapshot) -> FailedLinks:
+    """Return the links that are held down, and this host's tunnels and links whose BFD session is down."""
+    return _links_at(snapshot.verdicts.ports_with(Symptom.DOWN), stored, snapshot) | held_links(stored.failed)
+
+
+def flapping_links(stored: Stored, snapshot: Snapshot) -> FailedLinks:
+    """Return this host's tunnels and links that fail repeatedly, even if they are in use as the last path."""
+    ports = chain.from_iterable(link.ports for link in snapshot.verdicts.flapping)
+    return _links_at(ports, stored, snapshot)
+
+
+def _links_at(ports: Iterable[PortKey], stored: Stored, snapshot: Snapshot) -> FailedLinks:
+    desired = snapshot.last_pass.desired
+    links = (desired.tunnels.get(port) or desired.monitored_links.get(port) for port in ports)
+    return frozenset((a, b) for topology, a, b in filter(None, links) if topology == stored.topology.name)
+
+
+def networks_behind(topology: Topology, network: str) -> Iterator[str]:
+    """Yield the networks into which the gateway of a network routes the packets from its LAN."""
+    for router in topology.routers.values():
+        if network in ([router.outside] if router.outside else router.networks):
+            yield from (name for name in router.networks if name != network)
+
+
+def find_lost_networks(stored: Stored, seat: Seat, reach: Reach, failed: FailedLinks) -> frozenset[str]:
+    """Return the networks behind an uplink's gateways in which it reaches no other host.
+
+    `failed` has the tunnels and links that this host cannot use. A network counts only if another host has an
+    endpoint in it, so an empty network moves nothing.
     """
-    if not reach.lost:
+    if not reach.lost and not failed:
         return frozenset()
     topology = stored.topology
-    links = wires(infrastructure(topology), stored.failed)
+    behind = set[str]()
+    for network in seat.contests:
+        behind.update(networks_behind(topology, network))
+    used = (network for network in behind if is_used_elsewhere(topology, network, seat.uplink.host))
+    return frozenset(network for network in used if _is_lost(stored, seat, network, reach, failed))
+
+
+def _is_lost(stored: Stored, seat: Seat, network: str, reach: Reach, failed: FailedLinks) -> bool:
+    topology = infrastructure(stored.topology)
     uplink = seat.uplink
-    lost = {network for network in reach.lost if not links.is_down(uplink.port.bridge, uplink.name, network)}
-    outside = set()
-    for router in topology.routers.values():
-        for network in lost.intersection(router.networks):
-            if router.outside in seat.outside and is_used_elsewhere(topology, network, seat.uplink.host):
-                outside.add(router.outside)
-    return frozenset(outside)
+    bridge = uplink.port.bridge
+    if wires(topology, stored.failed).is_down(bridge, uplink.name, network):
+        failed |= {failed_in_network(uplink.name, network)}
+    elif network in reach.lost:
+        return True  # Until the database records the failure, the paths use the VLAN instead of a detour.
+    places = placement(topology)
+
+    def reaches_other_host(without: FailedLinks) -> bool:
+        switches = joined_switches(topology, without, network, bridge)
+        return any(places.get(switch) not in (None, "", uplink.host) for switch in switches)
+
+    return not reaches_other_host(failed) and reaches_other_host(NONE_FAILED)
+
+
+def unserved_gateways(topology: Topology, seat: Seat, lost: Collection[str]) -> frozenset[str]:
+    """Return the networks whose gateway could not deliver its packets into one of the `lost` networks."""
+    candidates = seat.contests.keys() - set(lost) if lost else ()
+    return frozenset(
+        network for network in candidates if any(name in lost for name in networks_behind(topology, network))
+    )
 
 
 def is_used_elsewhere(topology: Topology, network: str, host: str) -> bool:

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vswitchctl.cluster.daemons.liveness import is_daemon_working
+from vswitchctl.cluster.daemons.liveness import may_take_over
 from vswitchctl.features.lan.elector import Elector
 from vswitchctl.features.lan.gateway_announcements import ActiveGateways
 from vswitchctl.features.lan.mac_announcements import MovedLanEntries
@@ -25,7 +25,7 @@ from vswitchctl.reconcile.snapshot import ELECTIONS, SubmittedFacts
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
     yield Elector(context.loop, context.state_dir)
     yield PeerProber(context.loop, context.state_dir)
-    yield StoppedStandbys(context.loop, partial(is_daemon_working, context.peers))
+    yield StoppedStandbys(context.loop, partial(may_take_over, context.peers))
     yield RoleChanges(context.loop, context.record_event)
 
 

@@ -65,6 +65,7 @@ def _after_boot(election: Election) -> Election:
             remembered=frozenset(),
             unusable=frozenset(),
             isolated=frozenset(),
+            lost=frozenset(),
             is_pinned=True,
         )
     return replace(election, uplinks=uplinks)

@@ -33,7 +33,7 @@ class StoppedStandbys(PassWorker):
     reads = (*SEAT_INPUTS, STOPPED_STANDBYS)
 
     def __init__(self, loop: LoopHandle, answers: Callable[[str], bool]) -> None:
-        """`answers` checks whether another host's daemon replies, and may block for several seconds."""
+        """`answers` is false if another host's daemon is known not to work. It may block for seconds."""
         super().__init__("checks of standby hosts", self._check_standbys, loop)
         self._answers = answers
         self._active: dict[tuple[SeatKey, str], Candidate] = {}

@@ -21,6 +21,9 @@ PROBATION_TIME: Final = scaled(10.0)
 COMPARE_TIME: Final = scaled(4.0)
 """An active host that has lost an inside network gives its peers this long to report the same loss."""
 
+CONFIRM_TIME: Final = scaled(1.5)
+"""The loss of the last tunnel counts after this long, when heartbeats show whether its peer has failed."""
+
 
 class Hold:
     """A timer that stays on while a condition holds, and for some seconds afterwards.
@@ -65,6 +68,8 @@ class UplinkTimers:
         self._unfit = _Probations(state.unfit)
         self._isolated = _Probations()
         self._comparing = Hold(COMPARE_TIME, is_on=True)
+        self._confirming = Hold(CONFIRM_TIME, is_on=True)
+        self._matching = Hold(COMPARE_TIME, is_on=True)
         self._listening = Hold(LISTEN_TIME, is_on=state.is_pinned)
         self._searching = Hold(PROBATION_TIME, is_on=state.is_pinned)
         self._leaving = Hold(HANDOVER_TIME, is_on=state.is_pinned)
@@ -77,6 +82,17 @@ class UplinkTimers:
     def is_returning(self, now: float, *, is_away: bool) -> bool:
         """Return whether the uplink is away, or has been back for less than `PROBATION_TIME`."""
         return self._returning.update(is_away, now)
+
+    def is_on_probation(self, now: float) -> bool:
+        return now < self._returning.until
+
+    def is_confirmed(self, now: float, *, has_lost_links: bool) -> bool:
+        """Return True once failed links have cut the uplink off for `CONFIRM_TIME`."""
+        return not self._confirming.update(not has_lost_links, now)
+
+    def is_outdone(self, now: float, *, has_better_peer: bool) -> bool:
+        """Return True once a peer has been able to serve more than the uplink for `COMPARE_TIME`."""
+        return not self._matching.update(not has_better_peer, now)
 
     def is_comparing(self, now: float, *, lacks_network: bool) -> bool:
         """Return False once the uplink has lacked a network for `COMPARE_TIME`."""
@@ -108,6 +124,7 @@ class UplinkTimers:
         return is_listening or (is_searching and awaits_peers)
 
     def deadlines(self) -> list[float]:
-        holds = self._returning, self._comparing, self._listening, self._searching, self._leaving
+        faults = self._returning, self._confirming, self._comparing, self._matching
+        pins = self._listening, self._searching, self._leaving
         probations = *self._unfit.holds.values(), *self._isolated.holds.values()
-        return [hold.until for hold in (*holds, *probations)]
+        return [hold.until for hold in (*faults, *pins, *probations)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.health.causes import link_cause
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.features.links.health_flapping import observe_flapping
@@ -96,7 +97,7 @@ def _judge(host: str, stored: Stored, link: Hop, entity: str, ports: Collection[
         remedy=remedy,
         ports=tuple(port.name for port in ports),
         networks=tuple(networks),
-        cause=f"{LINK}{topology}/{a}--{b}",
+        cause=link_cause(topology, link),
         explained_by=explained_by,
         area="paths",
         check="links",

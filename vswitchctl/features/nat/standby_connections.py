@@ -32,7 +32,7 @@ from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.conntrack.outdated_translations import Translations, translations
 from vswitchctl.features.conntrack.transfer import request_connections
 from vswitchctl.features.lan.election import heard_standing
-from vswitchctl.features.lan.handover import UNCOPIED_NETWORKS
+from vswitchctl.features.lan.handover import MISSING_COPIES, UNCOPIED_NETWORKS
 from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, seats_by_network
 from vswitchctl.features.lan.shared_routers import SharedRouter, shared_routers
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL, TRAFFIC_TOKEN
@@ -184,6 +184,7 @@ class NatStandby(PassWorker):
         snapshot = self._read_inputs()
         routers = tuple(list_local_routers(snapshot.last_pass.views, self._loop.host))
         self._forget_former_holders({local.zone: local.holder for local in routers})
+        self._publish_missing(routers, snapshot)  # The copies can block for longer than a probation lasts.
         waits = []
         for local in routers:
             owner = local.holder.owner
@@ -196,7 +197,22 @@ class NatStandby(PassWorker):
             )
             if wait is not None:
                 waits.append(wait)
+        self._publish_missing(routers, snapshot)
         return min(waits, default=None)
+
+    def _publish_missing(self, routers: Iterable[LocalRouter], snapshot: Snapshot) -> None:
+        """Tell the election for which networks the last copy from the active host has not succeeded."""
+        missing: dict[tuple[str, str], bool] = {}
+        for local in routers:
+            network = local.router.network
+            active_host = local.seat.ranking(network, snapshot)[0].host
+            copy = self._copies.get(local.zone)
+            if copy is None or copy.source != active_host or local.zone not in self._due:
+                copy = _Copy(active_host)
+            if active_host != self._loop.host and not copy.reading:
+                key = local.holder.owner.topology, network
+                missing[key] = missing.get(key, False) or copy.warn_at == math.inf
+        self._loop.submit(MISSING_COPIES, missing)
 
     def _stand_by(self, local: LocalRouter, snapshot: Snapshot, has_notice: bool) -> float | None:
         """Copy from the active host if this host may be the next one. Return the seconds to wait."""

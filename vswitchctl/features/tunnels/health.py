@@ -9,6 +9,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
+from vswitchctl.diagnostics.health.causes import tunnel_cause, underlay_cause
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, Needs
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.underlay_layout import Layout, describe_place, list_layouts, read_switch
@@ -219,11 +220,6 @@ def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult
     )
 
 
-def underlay_cause(place: str) -> str:
-    """Return the root cause ID for a host that cannot reach any other host through its tunnels."""
-    return f"underlay:{place}"
-
-
 def judge_tunnels(
     host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]
 ) -> Iterator[Fault]:
@@ -239,7 +235,7 @@ def judge_tunnels(
 def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: bool) -> Fault:
     own = describe_place(group.place)
     peer = describe_place(group.peer)
-    tunnel_cause = ":".join(("tunnel", *sorted((group.place, group.peer))))
+    cause = tunnel_cause(group.place, group.peer)
     view = partial(
         Fault,
         topology=group.stored.topology.name,
@@ -278,7 +274,7 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             severity=health,
             reason=reason,
             remedy=remedy,
-            cause=underlay_cause(group.place) if is_cut_off else tunnel_cause,
+            cause=underlay_cause(group.place) if is_cut_off else cause,
             explained_by=tuple(_explanations(group, is_cut_off)),
             blocks=_blocks(group.failed),
         )
@@ -300,7 +296,7 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
                 "traffic takes a detour through another host if one exists"
             ),
             remedy=f"Check that the daemons of {own} and {peer} run and reach the database.",
-            cause=tunnel_cause,
+            cause=cause,
             explained_by=(host_cause(group.peer),),
         )
     return view(severity=Health.OK)

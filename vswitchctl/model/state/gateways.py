@@ -14,9 +14,12 @@ class Standing(IntEnum):
 
     READY = 0
     CUT_OFF = 1
-    """The host lacks a network of a NAT router, or has regained it only recently."""
+    """The host lacks a network of a router, or has regained it only recently."""
     RETURNING = 2
-    """The host or its Open vSwitch has started recently, or its uplink has not had a carrier for long."""
+    """The host or its Open vSwitch has started recently, or its uplink has not had a carrier for long.
+
+    A host also reports this while it cannot serve a router without NAT, for which heartbeats have no bits.
+    """
     MAINTENANCE = 3
 
 
@@ -35,6 +38,8 @@ class UplinkElection:
       when it is no longer heard, because only the VLAN of the heartbeats may have failed.
     - `unusable` lists the networks that the uplink cannot carry, so that it runs no gateway in them.
     - `isolated` lists the outside networks in which neither a peer nor a next hop replies.
+    - `lost` lists the networks behind the gateways in which the uplink reaches no other host.
+    - `is_outdone` is true while such a loss makes the uplink leave all its gateways to a peer.
     """
 
     standing: Standing = Standing.READY
@@ -48,6 +53,8 @@ class UplinkElection:
     unusable: frozenset[str] = frozenset()
     # pydantic reads the metadata, and so saves the state of a healthy host as earlier releases did.
     isolated: frozenset[str] = field(default=frozenset(), metadata={"exclude_if": not_})
+    lost: frozenset[str] = field(default=frozenset(), metadata={"exclude_if": not_})
+    is_outdone: bool = field(default=False, metadata={"exclude_if": not_})
 
 
 @dataclass(frozen=True, slots=True)

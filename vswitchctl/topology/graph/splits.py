@@ -64,6 +64,12 @@ def _find_split(shape: NetworkShape, graph: nx.Graph) -> Split:
     return Split(part_of, in_use.intersection(part_of), breaks)
 
 
+def joined_switches(topology: Topology, failed: FailedLinks, network: str, switch: str) -> set[str]:
+    """Return the switches and LANs to which working links of a network lead from a switch."""
+    part_of = _find_splits(topology, failed)[network].part_of
+    return {other for other, part in part_of.items() if part == part_of[switch]}
+
+
 def networks_split_at(topology: Topology, failed: FailedLinks, link: Hop) -> list[str]:
     """Return the networks that are split, and in which no working path joins the ends of a failed link."""
     a, end = link

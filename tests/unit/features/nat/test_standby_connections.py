@@ -8,8 +8,10 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
+from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.election import heartbeat_id
 from vswitchctl.features.lan.failover_order import mark
+from vswitchctl.features.lan.handover import MISSING_COPIES
 from vswitchctl.features.lan.seats import list_seats
 from vswitchctl.features.lan.shared_routers import shared_routers
 from vswitchctl.features.nat.standby_connections import CATCH_UP_TIME, NatStandby
@@ -25,6 +27,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.snapshot import ELECTIONS, Snapshot
+from vswitchctl.runtime.worker import TOLERATED_SECONDS
 from vswitchctl.topology.load import load
 
 TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
@@ -40,10 +43,12 @@ class Standby:
         self.connections = ("a connection",)
         self.standing = Standing.READY
         self.seconds = 0.0
+        self.is_reachable = True
+        self.missing: list[bool] = []
         self.stored = allocated(TOPOLOGY)
         (self._seat,) = list_seats({TOPOLOGY.name: self.stored}, host)
         self._last = Pass()
-        loop = SimpleNamespace(host=host, snapshot=self._snapshot)
+        loop = SimpleNamespace(host=host, snapshot=self._snapshot, submit=self._submit)
         self.worker = NatStandby(loop, None, lambda: "a table")
         module = "vswitchctl.features.nat.standby_connections"
         monkeypatch.setattr(self.worker, "_transfer", self._transfer)
@@ -55,7 +60,13 @@ class Standby:
         election = Election(uplinks)
         return Snapshot(self._last, facts={ELECTIONS: {TOPOLOGY.name: election}})
 
+    def _submit(self, fact, missing) -> None:
+        assert fact is MISSING_COPIES
+        self.missing = sorted(set(missing.values()))
+
     def _transfer(self, table, local, known, is_active):
+        if not self.is_reachable:
+            raise Unreachable("the request timed out")
         if local.router.name == "red":
             self.copied.append(known.source)
             self.continued.append(bool(known.reading))
@@ -128,6 +139,15 @@ def test_a_host_on_probation_copies_although_it_ranks_last(monkeypatch: pytest.M
     back = Standby(monkeypatch, FIRST)
     back.standing = Standing.RETURNING
     assert back.hears(SECOND, THIRD) == [SECOND]
+
+
+def test_the_election_learns_whether_the_last_copy_has_succeeded(monkeypatch: pytest.MonkeyPatch) -> None:
+    back = Standby(monkeypatch, FIRST)
+    back.standing = Standing.RETURNING
+    for is_reachable, expected in ((True, []), (False, [False]), (False, [True]), (True, [])):
+        back.is_reachable = is_reachable
+        back.hears(SECOND, THIRD, after=TOLERATED_SECONDS)
+        assert back.missing == expected
 
 
 def test_a_host_that_is_back_copies_once_it_hears_the_one_that_translated(
