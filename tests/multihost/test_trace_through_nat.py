@@ -90,6 +90,7 @@ def test_an_outbound_packet_has_the_source_that_the_server_sees(site, sender, ho
         view = trace(site, sender, SERVER, "--tcp", "80")
     assert translations(view) == [(host, seen)]
     assert view["forth"]["reached"] == [f"rack-br-{host}"]
+    assert (view["back"]["bridge"], view["back"]["reached"]) == (f"br-{host}", [f"{sender}:eth0"])
 
 
 @pytest.mark.parametrize("sender", ["desk", "guest", *UPLINKS])

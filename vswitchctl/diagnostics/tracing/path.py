@@ -438,7 +438,7 @@ class Walker:
         if lans is None or self._cross is None or not mac:
             return False
         vid = frame.output.vid
-        translators = lans.translators(frame.uplink, vid, mac, _gateway_orders)
+        translators = lans.translators(frame.uplink, vid, mac, gateway_orders)
         if translators:
             if self._endpoints_only and not lans.has_outside_endpoint(frame.uplink, vid, frame.fields):
                 return False
@@ -590,7 +590,8 @@ def run_trace(trace: Generator[Command, str, Result], appctl: AppctlOf) -> Resul
         return result
 
 
-def _gateway_orders(topology: Topology, links: LinkIndex) -> dict[str, Sequence[str]]:
+def gateway_orders(topology: Topology, links: LinkIndex) -> dict[str, Sequence[str]]:
+    """Return the uplinks that can serve the gateway of each network, in failover order."""
     orders: dict[str, Sequence[str]] = {}
     for hooks in load_hooks(TraceHooks).values():
         if hooks.gateway_orders is not None:

@@ -1,0 +1,88 @@
+"""Trace the reply to a routed packet that leaves through a LAN which several hosts share.
+
+The reply need not return the way that the packet went. It enters at the host that has translated the packet,
+and without NAT at the active gateway host.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.path import gateway_orders
+from vswitchctl.diagnostics.tracing.site_faults import HostDown
+from vswitchctl.diagnostics.tracing.verdict import Destination
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.errors import NotFound
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.topology import Uplink
+from vswitchctl.model.views.trace import Way
+from vswitchctl.pipeline.tables import ROUTE
+from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.number_holders import networks_by_tag
+
+TraceDirection = Callable[[Hosts, Packet, Sender, str, Destination, Walk], tuple[Way, Walk]]
+"""Traces a reply from its sender to a named destination. The last argument is the path of the request."""
+
+
+def trace_way_back(
+    hosts: Hosts, packet: Packet, source: Sender, forth: Way, walk: Walk, trace: TraceDirection
+) -> Way | None:
+    """Return the path of the reply, or None unless an endpoint's packet is routed to a shared LAN."""
+    if not source.is_endpoint or not packet.has_answer or forth.verdict != "delivered":
+        return None
+    if len(forth.reached) != 1:
+        return None
+    (way_out,) = forth.reached
+    exit_ = walk.exits[way_out][0]
+    network = networks_by_tag(source.stored).get(exit_.tag, source.network)
+    candidates = [] if network == source.network else _list_gateway_uplinks(source, way_out, network)
+    if not candidates:
+        return None
+    topology = source.topology
+    goal = Destination(frozenset({source.via or source.end}), end=True)
+
+    def trace_from(uplink: str, request: Packet, mac: str) -> tuple[Way, Walk]:
+        name = f"{topology.name}/{uplink}"
+        hosts.load_host_of(name)
+        entry = replace(find_entry(hosts.names, name), arrival_network=network)
+        reply = request.build_reply(entry, mac)
+        node = topology.nodes[uplink]
+        if isinstance(node, Uplink) and network in node.trunk:
+            reply.fields["dl_vlan"] = str(node.trunk[network])
+        return trace(hosts, reply, entry, source.end, goal, walk)
+
+    if walk.translations:
+        translated = replace(packet, fields=walk.arrived[way_out])
+        way, _ = trace_from(way_out, translated, topology.lan_gateway_mac(network, way_out))
+        return way
+    for uplink in candidates:
+        with suppress(HostDown, NotFound):  # The next host may have taken over from this one.
+            # Only the active host routes a frame for the MAC address that all hosts share.
+            way, back = trace_from(uplink, packet, topology.gateway_mac(network))
+            if any(step.table == ROUTE.id for step in back.steps):
+                return way
+    sentence = f"the trace finds no active gateway host that would take it from network {network}"
+    unsent = packet.build_reply(source, topology.gateway_mac(network))
+    return Way(
+        packet=flow_text(unsent.fields), bridge=exit_.bridge, verdict="unknown", sentence=sentence, hops=()
+    )
+
+
+def _list_gateway_uplinks(source: Sender, way_out: str, network: str) -> list[str]:
+    """Return the uplinks that can run the gateway, likeliest first, or none unless several hosts have one."""
+    links = wires(source.topology, source.stored.failed)
+    lan_of = links.lans.get(network, {})
+    if way_out not in lan_of:
+        return []
+    order = gateway_orders(source.topology, links).get(network, ())
+    uplinks = [uplink for uplink in order if lan_of[uplink] == lan_of[way_out]]
+    places = placement(source.topology)
+    if len({places.get(uplink) for uplink in uplinks}) < 2:
+        return []
+    return sorted(uplinks, key=lambda uplink: links.is_down(links.attached[network][uplink], uplink, network))
