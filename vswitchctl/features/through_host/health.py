@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnap
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
 from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
+from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.drivers.netlink.message import mac_bytes
 from vswitchctl.drivers.through_host.exit_routes import (
     describe_closed_forwards,
@@ -26,6 +27,7 @@ from vswitchctl.features.through_host.rules import inbound_counters, probe_count
 from vswitchctl.frames import Station, tcp_segment
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
+from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
 
@@ -65,11 +67,17 @@ class ExitObserver:
         fault = partial(view, cause=f"exit:{host}:{host_exit.device}")
         with RouteLookup() as lookup:
             misrouted = _find_misrouted(lookup, host_exit)
-            routed = [
-                transit
-                for transit in host_exit.transits
-                if transit.router not in misrouted and _has_default_route(lookup, host_exit, transit)
-            ]
+            devices = {
+                transit: _default_devices(lookup, host_exit, transit) for transit in host_exit.transits
+            }
+        # Linux keeps the routes of a device without a carrier.
+        states = read_link_states(set[str]().union(*devices.values()))
+        working = {device for device, state in states.items() if state is LinkState.UP}
+        routed = [
+            transit
+            for transit in host_exit.transits
+            if transit.router not in misrouted and devices[transit] & working
+        ]
         dropped, counters = _probe(host_exit, routed)
         drops_inbound = self._drops_inbound(host_exit.device, counters)
         # Each transit stands for one IP version. It is lost if the firewall drops it or it has no route.
@@ -103,12 +111,13 @@ class ExitObserver:
             )
         # Unique local addresses are also useful on a host without IPv6, so only a public prefix needs it.
         if is_ipv4_lost or (lost and _has_public_ipv6(host_exit)):
+            unplugged = min(devices[lost[0]], default="")
+            obstacle = f"host {host} has no {_versions(lost)} default route"
+            if unplugged:
+                obstacle = f"device {unplugged} of host {host} has no carrier"
             return fault(
                 severity=health,
-                reason=(
-                    f"router {host_exit.router} does not reach the outside, because host {host} has no "
-                    f"{_versions(lost)} default route"
-                ),
+                reason=f"router {host_exit.router} does not reach the outside, because {obstacle}",
                 remedy=f"Check the network connection of host {host}.",
                 blocks=blocks,
             )
@@ -147,9 +156,9 @@ def _versions(transits: list[Transit]) -> str:
     return " and ".join(f"IPv{transit.subnet.version}" for transit in transits)
 
 
-def _has_default_route(lookup: RouteLookup, host_exit: Exit, transit: Transit) -> bool:
+def _default_devices(lookup: RouteLookup, host_exit: Exit, transit: Transit) -> frozenset[str]:
     internet = ip_address(INTERNET[transit.subnet.version])
-    return bool(lookup.way(internet, Sender(transit.router, host_exit.device)).devices)
+    return lookup.way(internet, Sender(transit.router, host_exit.device)).devices
 
 
 def _find_misrouted(lookup: RouteLookup, host_exit: Exit) -> dict[Address, str]:
