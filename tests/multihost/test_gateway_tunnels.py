@@ -1,0 +1,143 @@
+"""A gateway runs on a host that has its tunnels and its connections, also after several failures at once."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from copy import deepcopy
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.lab.nat_site import unplugged
+from tests.support.lab.releases import installed
+from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.routine.streams import CONNECT_SECONDS
+from tests.support.single_failures.sites import NAT_ADDRESS, TemplateSite
+from tests.support.single_failures.traffic import connect_outside
+from tests.support.waiting import until, until_no_problems
+from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, CONFIRM_TIME, HANDOVER_TIME, PROBATION_TIME
+from vswitchctl.runtime.time_scale import scaled
+
+DECISION_TIME = CONFIRM_TIME + COMPARE_TIME + HANDOVER_TIME + scaled(1)
+
+
+@pytest.fixture(scope="class")
+def shared_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TemplateSite]:
+    with TemplateSite("overlay", tmp_path_factory.mktemp("overlay")).running() as site:
+        site.connect_router()
+        yield site
+
+
+@pytest.fixture
+def site(shared_site: TemplateSite) -> TemplateSite:
+    shared_site.wait_until_well()
+    return shared_site
+
+
+def wait_for_status(site: TemplateSite, words: str) -> None:
+    def differences() -> list[str]:
+        problems = site.problems()
+        return [] if any(words in problem for problem in problems) else problems or ["all is well"]
+
+    until_no_problems(differences, f"status says '{words}'", scaled(15))
+
+
+def wait_for_outside(site: TemplateSite, *hosts: str) -> None:
+    until(lambda: all(map(site.reaches_outside, hosts)), f"{hosts} reach the outside", scaled(15))
+
+
+def assert_reply_is_lost(site: TemplateSite, host: str, bridges: str) -> None:
+    arrives, sentence = site.trace(host)
+    assert arrives is False, sentence
+    assert f"the reply packet is then lost in the tunnel between bridges {bridges}" in sentence
+
+
+class TestOneRelease:
+    def test_the_gateway_stays_if_all_hosts_lose_their_tunnels(self, site: TemplateSite) -> None:
+        before = [site.changes(host) for host in site.hosts]
+        with site.dropping("udp dport 4789"):
+            time.sleep(DECISION_TIME)
+            assert site.reaches_outside(site.gateway)
+            for host in (site.other, site.witness):
+                assert not site.reaches_outside(host)
+                wait_for_status(site, f"on host {host} have lost the outside")
+                assert_reply_is_lost(site, host, f"br-{site.gateway} and br-{host}")
+        wait_for_outside(site, *site.hosts)
+        time.sleep(PROBATION_TIME + HANDOVER_TIME)
+        assert [site.changes(host) for host in site.hosts] == before
+
+    def test_a_host_takes_nat_back_only_with_the_open_connections(self, site: TemplateSite) -> None:
+        def explains_its_wait() -> bool:
+            views = site.api(site.gateway, "/health?kind=gateway&host=.")
+            return any("cannot copy the NAT connections" in view.get("reason", "") for view in views)
+
+        number = site.gateway[-1]
+        with unplugged(site, f"mgmt{number}"):
+            with unplugged(site, f"uplink{number}-0"):
+                site.wait_for_active(site.other)
+                wait_for_outside(site, site.witness)
+                connection = connect_outside(site, site.witness)
+            known = site.changes(site.gateway)
+            until(explains_its_wait, "the host says why it waits")
+            assert site.changes(site.gateway) == known
+            assert site.answering_host() == site.other
+        with closing(connection):
+            site.wait_for_active(site.gateway)
+            time.sleep(HANDOVER_TIME)
+            assert connection.works(CONNECT_SECONDS)
+
+    def test_a_router_without_nat_leaves_a_host_without_tunnels(self, site: TemplateSite) -> None:
+        document = deepcopy(site.document)
+        router = document["routers"]["edge"]
+        router["networks"].append(router.pop("outside"))
+        del router["nat"]
+        (subnet,) = document["networks"]["web"]["subnets"]
+        site.site.run("ip", "-n", "router", "route", "replace", subnet, "via", NAT_ADDRESS)
+        site.apply(yaml.safe_dump(document))
+        try:
+            assert not site.api(site.witness, "/topologies/site")["document"]["routers"]["edge"]["nat"]
+            wait_for_outside(site, *site.hosts)
+            assert site.answering_host() == site.gateway
+            with unplugged(site, f"link{site.gateway[-1]}"):
+                site.wait_for_active(site.other)
+                wait_for_outside(site, site.other, site.witness)
+                wait_for_status(site, f"host {site.gateway} reaches no other host in network web")
+                assert not site.reaches_outside(site.gateway)
+                assert_reply_is_lost(site, site.gateway, f"br-{site.other} and br-{site.gateway}")
+                arrives, sentence = site.trace(site.witness)
+                assert arrives and sentence.endswith("the reply comes back"), sentence
+        finally:
+            site.apply(yaml.safe_dump(site.document))
+
+
+@pytest.mark.soak
+def test_a_host_of_the_previous_release_takes_over_and_gives_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = TemplateSite("overlay", tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(installed(tmp_path, PREVIOUS_RELEASE.commit)))
+    monkeypatch.setenv("PYTHONSAFEPATH", "1")
+    with site.running():
+        monkeypatch.undo()
+        site.connect_router()
+        known = site.changes(site.other)
+        for host in (site.gateway, site.witness):
+            site.run(host, "vswitchctl", "restart")
+        site.wait_until_well()
+        assert site.changes(site.other) == known
+        number = site.gateway[-1]
+        with unplugged(site, f"link{number}"), unplugged(site, f"mgmt{number}"):
+            site.wait_for_active(site.other)
+            wait_for_outside(site, site.other, site.witness)
+            connection = connect_outside(site, site.witness)
+            # The older host keeps a gateway without its tunnels, but an upgraded one reports the loss.
+            with site.dropping(f"oifname link{site.other[-1]} udp dport 4789"):
+                wait_for_status(site, f"on host {site.witness} have lost the outside")
+            assert site.active_hosts() == [site.other]
+        with closing(connection):
+            site.wait_for_active(site.gateway)
+            time.sleep(HANDOVER_TIME)
+            assert connection.works(CONNECT_SECONDS)
