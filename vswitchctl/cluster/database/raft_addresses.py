@@ -15,7 +15,7 @@ from typing import Any
 
 from vswitchctl import durable
 from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
-from vswitchctl.errors import UserError
+from vswitchctl.drivers.processes.database_records import Record, latest_members, read_whole
 from vswitchctl.pki.private_file import write_private
 
 
@@ -32,18 +32,14 @@ def replace_addresses(file: Path, addresses: Mapping[str, str]) -> None:
 
 def read_addresses(file: Path) -> set[str]:
     """Return the addresses in a log's latest configuration. Raises UserError and OSError."""
-    servers: Mapping[str, str] = {}
-    for _, record in _read_records(file):
-        # A log entry that changes the membership has "servers", and a snapshot has "prev_servers".
-        # Both map server IDs to addresses. Any other record leaves the configuration as it is.
-        servers = record.get("servers") or record.get("prev_servers") or servers
-    return set(servers.values())
+    return latest_members(_read_records(file))
 
 
 def _rewrite_records(file: Path, addresses: Mapping[str, str]) -> Iterator[bytes]:
-    for text, record in _read_records(file):
-        changes = _changed_fields(record, addresses)
-        new_text = _encode_record(record | changes) if changes else text
+    for record in _read_records(file):
+        content = record.decode()
+        changes = _changed_fields(content, addresses)
+        new_text = _encode_record(content | changes) if changes else bytes(record.body)
         yield _header(new_text) + new_text
 
 
@@ -51,22 +47,9 @@ def _encode_record(record: Mapping[str, Any]) -> bytes:
     return json.dumps(record, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
 
 
-def _read_records(file: Path) -> Iterator[tuple[bytes, dict[str, Any]]]:
-    """Yield the text and the content of each record. "Clustered Format" in ovsdb(5) describes them."""
-    with file.open("rb") as log:
-        while header := log.readline():
-            try:
-                length = int(header.split()[2])  # The header is "OVSDB CLUSTER <length> <hash>".
-                text = log.read(length)
-                if header != _header(text):
-                    raise ValueError("a record does not match its checksum")
-                record = json.loads(text)
-            except (ValueError, IndexError) as error:
-                raise UserError(
-                    f"the database file {file} is damaged: {error}",
-                    "change the addresses of the other members first. This host then copies their database",
-                ) from error
-            yield text, record
+def _read_records(file: Path) -> list[Record]:
+    remedy = "change the addresses of the other members first. This host then copies their database"
+    return read_whole(file, remedy)
 
 
 def _changed_fields(record: Mapping[str, Any], addresses: Mapping[str, str]) -> dict[str, Any]:

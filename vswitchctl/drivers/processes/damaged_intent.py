@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from vswitchctl.drivers.processes.database_damage import Damage, StoredMark, copy_name, keep_copy
 from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER
-from vswitchctl.drivers.processes.database_records import Record
+from vswitchctl.drivers.processes.database_records import Record, latest_members
 from vswitchctl.drivers.processes.member_file import suggest_repair_without_members
 from vswitchctl.errors import UserError
 from vswitchctl.settings import BACKUPS_DIRECTORY
@@ -49,12 +49,7 @@ def judge_damage(file: Path, damage: Damage, mark: StoredMark) -> None:
 
 
 def _has_other_members(records: Sequence[Record]) -> bool:
-    servers: dict[str, str] = {}
-    for record in records:
-        if record.header.startswith(CLUSTER_HEADER):
-            content = record.decode()
-            servers = content.get("servers") or content.get("prev_servers") or servers
-    return len(servers) > 1
+    return len(latest_members(records)) > 1
 
 
 def _describe_loss(damage: Damage) -> str:

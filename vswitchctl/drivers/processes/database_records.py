@@ -8,8 +8,12 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
+
+from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER
+from vswitchctl.errors import UserError
 
 MAX_HEADER_BYTES: Final = 128
 
@@ -57,6 +61,25 @@ def _find_intact(data: bytes) -> Iterator[tuple[int, Record]]:
         body = view[header.end() : end]
         if hashlib.sha1(body, usedforsecurity=False).hexdigest().encode() == header["hash"]:
             yield header.start(), Record(end, header[0], body)
+
+
+def read_whole(file: Path, remedy: str) -> list[Record]:
+    """Return all records of a file. Raises OSError, and UserError with `remedy` if a record is damaged."""
+    records = Records(file.read_bytes())
+    if records.intact_size < len(records.data):
+        raise UserError(f"the database file {file} is damaged after byte {records.intact_size:,}", remedy)
+    return records.leading
+
+
+def latest_members(records: Iterable[Record]) -> set[str]:
+    """Return the addresses of the members that a Raft log names last. A standalone database has none."""
+    servers: dict[str, str] = {}
+    for record in records:
+        if record.header.startswith(CLUSTER_HEADER):
+            # A snapshot lists the members in "prev_servers", and a change of membership in "servers".
+            content = record.decode()
+            servers = content.get("servers") or content.get("prev_servers") or servers
+    return set(servers.values())
 
 
 def read_fingerprint(file: BinaryIO) -> bytes:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from vswitchctl.drivers.processes.database_copy import Schema, encode_record, read_file
-from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
+from vswitchctl.drivers.processes.database_file import run_tool
+from vswitchctl.drivers.processes.database_records import Record, latest_members, read_whole
 from vswitchctl.drivers.processes.program_files import file_stamp
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import write_private
@@ -100,11 +99,7 @@ def _suggest_restore(member: Path) -> str:
 
 def read_member_addresses(member: Path) -> tuple[str, ...]:
     """Return the most recent addresses of the cluster members from a Raft log. Raises UserError."""
-    servers: dict[str, str] = {}
-    for record in _read_records(member):
-        # A snapshot lists the members in "prev_servers", and a change of membership in "servers".
-        servers = record.get("servers") or record.get("prev_servers") or servers
-    return tuple(sorted(servers.values()))
+    return tuple(sorted(latest_members(_read_records(member))))
 
 
 def read_topology_names(member: Path) -> set[str]:
@@ -145,7 +140,7 @@ def _current_changes(entries: list[Entry]) -> list[Any]:
 def _read_entries(member: Path) -> list[Entry]:
     """Return a Raft log's last snapshot and the later entries. Raises UserError if the file is damaged."""
     entries: dict[int, Entry] = {}
-    for record in _read_records(member):
+    for record in map(Record.decode, _read_records(member)):
         if "prev_data" in record:  # The record is a snapshot, which replaces all earlier entries.
             entries = {record["prev_index"]: tuple(record["prev_data"])}
         # Raft can overwrite its log, so discard old entries with the same or a higher index.
@@ -157,18 +152,5 @@ def _read_entries(member: Path) -> list[Entry]:
     return list(entries.values())
 
 
-def _read_records(member: Path) -> Iterator[dict[str, Any]]:
-    with member.open("rb") as opened:
-        while head := opened.readline():
-            try:
-                if not head.startswith(CLUSTER_HEADER):
-                    raise ValueError(f"a record has the invalid header {head[:40]!r}")
-                # A header has the form "OVSDB CLUSTER LENGTH HASH".
-                length = int(head.split()[2])
-                record: dict[str, Any] = json.loads(opened.read(length))
-            except (ValueError, IndexError) as error:
-                raise UserError(
-                    f"the database file {member} is damaged: {error}",
-                    suggest_repair_without_members(member),
-                ) from error
-            yield record
+def _read_records(member: Path) -> list[Record]:
+    return read_whole(member, suggest_repair_without_members(member))
