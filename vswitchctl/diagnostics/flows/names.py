@@ -9,6 +9,7 @@ from functools import cached_property
 
 from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
+from vswitchctl.model.derived import derived
 from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.placement import placement
@@ -17,7 +18,7 @@ from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.holders import BridgeNumber, Holder, InstalledHolders
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name
+from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.tokens import CALLER
 from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.runtime.differences import look_up_each, without_none
@@ -27,6 +28,11 @@ from vswitchctl.topology.queries.number_holders import HostZones, holder_of, net
 from vswitchctl.topology.queries.routing import outer_router
 from vswitchctl.topology.queries.tenants import OUTSIDE, TenantPart, extract_tenant_part
 from vswitchctl.topology.similar_names import suggest_name
+
+
+@derived("links", versions=1)
+def _links_by_owner(topology: Topology) -> Mapping[Owner, Link]:
+    return {Owner(topology.name, link_id(link)): link for link in topology.links}
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,11 +128,10 @@ class HostNames:
 
     @cached_property
     def links(self) -> Mapping[Owner, Link]:
-        return {
-            Owner(name, link_id(link)): link
-            for name, stored in self.intent.items()
-            for link in stored.topology.links
-        }
+        links: dict[Owner, Link] = {}
+        for stored in self.intent.values():
+            links |= _links_by_owner(stored.topology)
+        return links
 
     @cached_property
     def port_peers(self) -> Mapping[tuple[str, int], str]:

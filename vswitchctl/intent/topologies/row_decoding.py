@@ -16,6 +16,7 @@ from vswitchctl.intent.topologies.extra_keys import merge_extra_keys
 from vswitchctl.intent.topologies.line_shifts import LineShifts, ShiftedSources, valid_shifts_text
 from vswitchctl.intent.topologies.port_group_dhcp import unpack_group_settings
 from vswitchctl.intent.topologies.port_number_keys import PORT_NUMBERS, read_port_numbers
+from vswitchctl.intent.topologies.proposed_sections import with_proposed_sections
 from vswitchctl.intent.topologies.rows import (
     ACLS,
     NETWORKS,
@@ -133,7 +134,7 @@ def _build_model(part: Part) -> Any:
     if part.former is None:  # Only the row of a topology keeps its former version.
         return table.model.model_validate({**table.constant, **attributes}, context=STORED)
     former_topology, former_attributes = part.former
-    return _update_topology(former_topology, former_attributes, attributes)
+    return with_proposed_sections(part, _update_topology(former_topology, former_attributes, attributes))
 
 
 def _update_topology(
