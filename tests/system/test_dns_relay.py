@@ -9,6 +9,7 @@ import struct
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -158,8 +159,12 @@ def test_private_addresses_are_looked_up_only_at_a_resolver_that_the_file_names(
 @pytest.mark.alone
 def test_a_network_at_its_rate_limit_does_not_affect_another(received: list[bytes], shared: Stack) -> None:
     received.clear()
+    flood = [message(f"q{number}.example") for number in range(4000)]
     started = time.monotonic()
-    codes = exchange("red1", socket.SOCK_DGRAM, *(message(f"q{number}.example") for number in range(4000)))
+    # On a busy machine, a single client that waits for each reply stays below the limit.
+    with ThreadPoolExecutor(8) as clients:
+        shares = [clients.submit(exchange, "red1", socket.SOCK_DGRAM, *flood[first::8]) for first in range(8)]
+    codes = [code for share in shares for code in share.result()]
     allowed = 1000 + 200 * (time.monotonic() - started)
     assert 1000 <= len(received) <= allowed
     assert set(codes) == {NXDOMAIN, REFUSED}
