@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from ipaddress import ip_address
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.flow import CountedFlow, Flow
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -36,20 +35,20 @@ def is_resolved(topology: Topology, network: str, address: str) -> bool:
 
 
 class LearnedAddresses:
-    """The addresses on the bridges in `names`. Each bridge is read at most once, and only if necessary."""
+    """The addresses on some bridges. Each bridge is read at most once, and only if necessary."""
 
-    def __init__(self, names: HostNames, loop: LoopHandle) -> None:
-        self._names = names
+    def __init__(self, bridges: Collection[str], loop: LoopHandle) -> None:
+        self._bridges = bridges
         self._loop = loop
         self._by_bridge: dict[str, _Addresses] = {}
 
-    def of(self, stored: Stored, network: str, mac: str, preferred_bridge: str) -> list[str]:
+    def of(self, stored: Stored, network: str, mac: str, preferred_bridge: str = "") -> list[str]:
         """Return the addresses of a MAC address, beginning with the most recently learned one."""
         links = wires(stored.topology)
         if network not in links.open_networks:
             return []
         # Every bridge of the router learns the same addresses, so any of them can stand in for another.
-        bridges = links.entries[links.routers[network]].intersection(self._names.bridges)
+        bridges = links.entries[links.routers[network]].intersection(self._bridges)
         if not bridges:
             return []
         bridge = preferred_bridge if preferred_bridge in bridges else min(bridges)

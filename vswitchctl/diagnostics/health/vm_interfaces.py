@@ -6,12 +6,15 @@ docs/design/virtual-machines.md explains the probes.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from ipaddress import ip_address, ip_network
+from itertools import product
 from typing import Final
 
 from vswitchctl.compiler.checksum_detour import find_detour
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
+from vswitchctl.diagnostics.flows.learned_addresses import LearnedAddresses
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, HealthSnapshot, is_applied
 from vswitchctl.diagnostics.health.vm_expectations import (
@@ -27,6 +30,7 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     Verdict,
     judge_absent_vm,
     judge_addresses,
+    judge_lease,
     judge_missing_nic,
     judge_mtu,
     judge_nic,
@@ -34,7 +38,7 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
@@ -84,7 +88,7 @@ class _Evidence:
     """The data that was collected to check the health of the VMs: ports, MTUs and probe replies.
 
     `senders` has the form {TAP device: {source IP address: source MAC address}}. `is_complete` is false
-    if replies may have been lost.
+    if replies may have been lost. `leases` has the addresses that interfaces got from another DHCP server.
     """
 
     snapshot: HealthSnapshot
@@ -92,6 +96,7 @@ class _Evidence:
     mtus: Mapping[str, int] = field(default_factory=dict)
     senders: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     is_complete: bool = True
+    leases: Mapping[Owner, tuple[str, ...]] = field(default_factory=dict)
 
 
 class InterfaceObserver:
@@ -150,20 +155,36 @@ class InterfaceObserver:
         self._guest_mtus.update(plugged)
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
-        addressed = [(part, device) for part, device in plugged if part.interface.ip]
+        evidence.leases = self._find_leases([part for part, _ in plugged], snapshot)
+        addresses = {part.owner: evidence.leases.get(part.owner, part.interface.ip) for part, _ in plugged}
+        addressed = [(part, device) for part, device in plugged if addresses[part.owner]]
         if addressed:
             # Import the probe code only when it is needed, because os-ken's packet library loads slowly.
             from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
 
             former_addresses = self._history.former_addresses
             targets = [
-                ProbeTarget(device, part.mac, part.tag, part.interface.ip, former_addresses(part.mac))
+                ProbeTarget(device, part.mac, part.tag, addresses[part.owner], former_addresses(part.mac))
                 for part, device in addressed
             ]
             result = probe_interfaces(targets, REPLY_TIMEOUT)
             evidence.senders = result.senders
             evidence.is_complete = result.is_complete
         return evidence
+
+    def _find_leases(
+        self, parts: Sequence[ExpectedInterface], snapshot: HealthSnapshot
+    ) -> dict[Owner, tuple[str, ...]]:
+        """Return the IPv4 addresses that the routers have learned in networks with 'external_dhcp'."""
+        learned = LearnedAddresses(snapshot.last_pass.desired.ovs.bridges, self._loop)
+        leases = {}
+        for part in parts:
+            stored = snapshot.intent[part.owner.topology]
+            network = stored.topology.networks[part.interface.network]
+            if network.external_dhcp and not part.interface.ip:
+                addresses = learned.of(stored, part.interface.network, part.mac)
+                leases[part.owner] = tuple(_in_ipv4_subnets(addresses, network.subnets))
+        return leases
 
     def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> Verdict:
         domain = domains.get(part.domain)
@@ -211,13 +232,16 @@ class InterfaceObserver:
         return min(verdicts, key=lambda verdict: _WORST_FIRST.index(verdict.health))
 
     def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
-        if not part.interface.ip:
+        leases = evidence.leases.get(part.owner)
+        if not part.interface.ip and not leases:
             return WORKING
         if nic.device not in evidence.senders:  # The probes did not cover this device.
             return JUST_STARTED
-        verdict = judge_addresses(
-            part, evidence.senders[nic.device], self._history.former_addresses(part.mac)
-        )
+        senders = evidence.senders[nic.device]
+        if leases:
+            verdict = judge_lease(strip_prefix_length(leases[0]), senders)
+        else:
+            verdict = judge_addresses(part, senders, self._history.former_addresses(part.mac))
         if verdict.health in FAULTS and not evidence.is_complete:
             return Verdict(
                 Health.UNCHECKED,
@@ -227,6 +251,13 @@ class InterfaceObserver:
                 ),
             )
         return verdict
+
+
+def _in_ipv4_subnets(addresses: Sequence[str], subnets: Sequence[str]) -> Iterator[str]:
+    """Yield the IPv4 addresses with their prefix lengths, by which a probe searches for a changed address."""
+    for address, subnet in product(map(ip_address, addresses), map(ip_network, subnets)):
+        if subnet.version == 4 and address in subnet:
+            yield f"{address}/{subnet.prefixlen}"
 
 
 def _find_vms_to_reload(

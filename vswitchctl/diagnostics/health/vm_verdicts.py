@@ -168,6 +168,19 @@ def judge_addresses(
     return _missing_address_verdict(expected, missing, lost_version, senders, former_addresses)
 
 
+def judge_lease(address: str, senders: Collection[str]) -> Verdict:
+    """Check a VM that has `address` from another DHCP server. That may change, so any reply is enough."""
+    if any(sender.version == 4 and not sender.is_unspecified for sender in map(ip_address, senders)):
+        return WORKING
+    return Verdict(
+        Health.DOWN,
+        f"$vm does not reply at its last address {address}: the VM is still booting, or has lost its lease",
+        "Wait until the VM has finished booting. Then check its DHCP client, and the network's DHCP server.",
+        condition="silent",
+        lacks_address=True,
+    )
+
+
 def _missing_address_verdict(
     expected: ExpectedInterface,
     missing: list[str],
