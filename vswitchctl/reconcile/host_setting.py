@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
+from vswitchctl.model.concerns import Concern
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, Owner
@@ -44,13 +45,28 @@ ProblemStatus = Literal["waiting", "failed", "pending", "in-sync"]
 """How a problem affects the sync status.
 
 A topology is not in sync while an item is `waiting` or has `failed`. The other two values are only shown as
-the status of the item's owner.
+the status of the item's owner, so use `warning` unless a health check reports the problem.
 """
+
+
+class SettingWarning(NamedTuple):
+    """The fields of the `Fault` with which `status` and `doctor` warn of a problem."""
+
+    check: str
+    reason: str
+    remedy: str
+    concern: Concern
 
 
 class Problem(NamedTuple):
     status: ProblemStatus
     reason: str
+    warning: SettingWarning | None = None
+
+
+def warning(check: str, reason: str, remedy: str, concern: Concern) -> Problem:
+    """Return a problem that leaves the topology in sync, and that `status` and `doctor` show as a warning."""
+    return Problem("in-sync", f"{reason}; {remedy}", SettingWarning(check, reason, remedy, concern))
 
 
 @dataclass(frozen=True, slots=True)

@@ -298,7 +298,7 @@ class SettingRunner(Watcher):
         logged = {problem.reason for problem in run.logged.values()}
         obsolete = attempt.wanted.keys() - _desired(run.setting, run.inputs).keys()
         run.logged = without_keys(attempt.problems, obsolete)
-        for key, (status, reason) in run.logged.items():
+        for key, (status, reason, _) in run.logged.items():
             item = attempt.wanted.get(key)
             if item is not None and item.obstacle:
                 continue
@@ -400,7 +400,7 @@ def _with_problems(topology: str, outcome: Outcome, problems: Mapping[Owner, Pro
     failures = dict(outcome.failures)
     pending = dict(outcome.pending)
     remarks = dict(outcome.remarks)
-    for owner, (status, reason) in topology_problems.items():
+    for owner, (status, reason, _) in topology_problems.items():
         if status == "failed":
             failures.setdefault(owner, reason)
         elif status == "waiting":

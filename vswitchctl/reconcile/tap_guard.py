@@ -15,6 +15,10 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 LOG = logging.getLogger(__name__)
 
 
+def has_plugged_taps(done: Pass) -> bool:
+    return done.netlink is not None and any(not tap.master for tap in done.netlink.owned.taps.values())
+
+
 class TapGuard(Watcher):
     """Checks after each reconcile pass that the nftables table for isolating TAP devices exists."""
 
@@ -32,7 +36,7 @@ class TapGuard(Watcher):
         If the pass could not read the host's devices, assume that the TAP devices have not changed.
         """
         if not after.stale and after.netlink is not None:
-            self._plugged = any(not tap.master for tap in after.netlink.owned.taps.values())
+            self._plugged = has_plugged_taps(after)
         self.restore()
 
     def restore(self) -> None:

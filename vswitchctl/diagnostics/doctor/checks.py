@@ -20,7 +20,13 @@ from vswitchctl.diagnostics.doctor import (
     switch,
 )
 from vswitchctl.diagnostics.doctor.boot import boot_faults
-from vswitchctl.diagnostics.doctor.reconcile import compile_faults, hang_faults, refusal_faults, task_faults
+from vswitchctl.diagnostics.doctor.reconcile import (
+    compile_faults,
+    hang_faults,
+    refusal_faults,
+    setting_faults,
+    task_faults,
+)
 from vswitchctl.diagnostics.doctor.tunnel_reports import foreign_report_faults
 from vswitchctl.diagnostics.health.check import Check, Needs, check_facts, check_on_request
 from vswitchctl.intent.database import IntentDatabase
@@ -51,6 +57,8 @@ def list_daemon_checks(loop: LoopHandle, store: IntentDatabase) -> tuple[Check, 
         Check(lambda snapshot: refusal_faults(loop, snapshot.facts.intent), order=210, needs=Needs.SWITCH),
         check_on_request(lambda _: foreign_report_faults(store.foreign_tunnel_reports()), order=1010),
         check_on_request(lambda _: boot_faults(loop), order=1020),
+        check_on_request(lambda _: setting_faults(loop), order=1025),
         Check(lambda _: compile_faults(loop), order=1030),
         Check(lambda _: hang_faults(loop), order=1040),
+        check_on_request(lambda _: protections.refused_protection_faults(loop), order=1055),
     )

@@ -1,4 +1,4 @@
-"""Report topologies that do not compile, refused flows, loops that hang and background tasks that fail."""
+"""Report topologies that do not compile, refused flows and settings, hanging loops and failing tasks."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from vswitchctl.model.views.health import Health, processes_cause
 from vswitchctl.reconcile.flow_dry_run import refused_flows
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
+from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.runtime.worker import failing_tasks
 
 
@@ -60,6 +61,14 @@ def refusal_faults(loop: LoopHandle, intent: Intent) -> list[Fault]:
                 )
                 faults.append(fault)
     return faults
+
+
+def setting_faults(loop: LoopHandle) -> Iterator[Fault]:
+    """Yield the warnings of the host's settings, such as connection limits that cannot be set."""
+    for attempt in loop.snapshot().settings.values():
+        warnings = (problem.warning for problem in attempt.problems.values() if problem.warning)
+        for warning in without_duplicates(warnings):
+            yield Fault(area="switch", severity=Health.DEGRADED, **warning._asdict())
 
 
 def task_faults(host: str) -> Iterator[Fault]:

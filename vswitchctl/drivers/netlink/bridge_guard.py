@@ -27,9 +27,7 @@ PLUGGED: Final = 0x76000003
 
 TABLE: Final = "vswitchctl"
 
-# These constants are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
-NFNL_MSG_BATCH_BEGIN = 0x10
-NFNL_MSG_BATCH_END = 0x11
+# These constants are from linux/netfilter.h and linux/netfilter_bridge.h.
 NF_DROP = 0
 NF_BR_PRE_ROUTING = 0
 NF_BR_POST_ROUTING = 4
@@ -46,15 +44,28 @@ def create_guard_table() -> bool:
     # Changes to nftables are slow, because the kernel waits for an RCU grace period after each change.
     if is_guarded():
         return False
-    _commit(
+    _commit(*_creation_requests())
+    return True
+
+
+def _creation_requests() -> list[bytes]:
+    return [
         *_table_deletion_requests(),
         _table_request(nft.NFT_MSG_NEWTABLE),
         _add_chain("from", NF_BR_PRE_ROUTING),
         _add_chain("to", NF_BR_POST_ROUTING),
         _add_drop_rule("from", nft.Meta.NFT_META_IIFGROUP),
         _add_drop_rule("to", nft.Meta.NFT_META_OIFGROUP),
-    )
-    return True
+    ]
+
+
+def find_refusal() -> OSError | None:
+    """Return the error for which the table is missing, if the kernel cannot have it. Raises OSError."""
+    if is_guarded():
+        return None
+    # The kernel checks a transaction that has no end, and then discards it.
+    begin = _batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
+    return nftables.send(b"".join((begin, *_creation_requests())))
 
 
 def unguard() -> None:
@@ -120,8 +131,8 @@ def _batch_marker(kind: int) -> bytes:
 
 def _commit(*requests: bytes) -> None:
     """Send the requests as one transaction, so that either all or none of them take effect."""
-    begin = _batch_marker(NFNL_MSG_BATCH_BEGIN)
-    end = _batch_marker(NFNL_MSG_BATCH_END)
+    begin = _batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
+    end = _batch_marker(nftables.NFNL_MSG_BATCH_END)
     error = nftables.send(b"".join((begin, *requests, end)))
     if error:
         raise OSError(

@@ -25,6 +25,8 @@ NFPROTO_BRIDGE: Final = 7
 
 # From linux/netfilter/nfnetlink.h and nf_tables.h.
 NFGENMSG_SIZE = 4
+NFNL_MSG_BATCH_BEGIN = 0x10
+NFNL_MSG_BATCH_END = 0x11
 NFTA_GEN_ID = 1
 
 
@@ -58,19 +60,21 @@ def read_generation() -> bytes:
 
 
 def send(datagram: bytes) -> OSError | None:
-    """Send netlink requests to netfilter, and return the first error or None.
-
-    There is no need to wait for the replies, because the kernel queues them before send() returns.
-    """
+    """Send netlink requests to netfilter, and return the first error or None."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netfilter:
         netfilter.bind((0, 0))
-        netfilter.send(datagram)
-        while True:
-            try:
-                replies = netfilter.recv(65536, socket.MSG_DONTWAIT)
-            except BlockingIOError:
-                return None
-            for kind, flags, _, body in messages(replies):
-                error = parse_error(flags, body) if kind == NLMSG_ERROR else None
-                if error:
-                    return error
+        return send_by(netfilter, datagram)
+
+
+def send_by(netfilter: socket.socket, datagram: bytes) -> OSError | None:
+    """Do the work of `send` with a socket. The kernel queues the replies before send() returns."""
+    netfilter.send(datagram)
+    while True:
+        try:
+            replies = netfilter.recv(65536, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return None
+        for kind, flags, _, body in messages(replies):
+            error = parse_error(flags, body) if kind == NLMSG_ERROR else None
+            if error:
+                return error

@@ -131,6 +131,7 @@ class Channel:
         # The IDs of the requests that add and modify the meter for packet-ins.
         self._add_meter_xid = 0
         self._modify_meter_xid = 0
+        self.has_refused_meter = False
         self._next_xid = 1
         self._monitor_xid = 0
         self._is_lost = False
@@ -284,6 +285,7 @@ class Channel:
                 extra={"bridge": self.bridge},
             )
         elif xid == self._modify_meter_xid:
+            self.has_refused_meter = True
             LOG.warning(
                 (
                     "bridge '%s' refused the controller meter, so the packets that it sends to the daemon "

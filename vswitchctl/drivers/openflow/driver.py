@@ -163,6 +163,11 @@ class OpenFlowDriver:
         with self._changed:
             return bridge in self._channels
 
+    def unmetered_bridges(self) -> list[str]:
+        """Return the bridges that have refused the meter for packet-ins."""
+        with self._changed:
+            return sorted(name for name, channel in self._channels.items() if channel.has_refused_meter)
+
     def datapath_id(self, bridge: str) -> int | None:
         """Return the datapath ID that a bridge has reported, or None if it has no session."""
         return self._dpids.get(bridge)

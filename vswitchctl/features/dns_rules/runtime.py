@@ -9,11 +9,12 @@ from typing import Final
 
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, Instance
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.host_quota import MAX_PUBLISHED_ADDRESSES
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.dns_names import names_by_acl
@@ -80,9 +81,10 @@ class PublishedAddresses(HostSetting[Owner, Addresses]):
             return {}
         reason = (
             f"this host has more than {MAX_PUBLISHED_ADDRESSES} addresses, so a DNS reply could open some "
-            "of them on other hosts. Put a 'deny' rule for them before the rules with 'dns'"
+            "of them on other hosts"
         )
-        return dict.fromkeys(items, Problem("in-sync", reason))
+        remedy = "put a 'deny' rule for them before the rules with 'dns'"
+        return dict.fromkeys(items, warning("DNS rules", reason, remedy, concerning("unpublished")))
 
 
 HOOKS = RuntimeHooks(settings=lambda context: [RunningRelays(), PublishedAddresses(context.store)])

@@ -8,11 +8,12 @@ from contextlib import suppress
 from vswitchctl.drivers import resolved
 from vswitchctl.drivers.resolved import LinkDns
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import interface_id
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import HostPort, Topology
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.queries.dhcp import domain_of, service_addresses
 
@@ -90,14 +91,19 @@ class HostPortNames(HostSetting[str, LinkDns]):
                     reason = (
                         f"systemd-resolved has not kept the DNS settings of {device} (servers: {servers})"
                     )
-                    problems[device] = Problem("in-sync", reason)
+                    problems[device] = _describe_refusal(device, reason)
             except ApplyError as error:
-                problems[device] = Problem("in-sync", error.message)
+                problems[device] = _describe_refusal(device, error.message)
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         """Check whether a device may be new, because systemd-resolved forgets a deleted one."""
         return bool(pass_changes.changes)
+
+
+def _describe_refusal(device: str, reason: str) -> Problem:
+    remedy = "check systemd-resolved, or give the host port 'resolve_names: false'"
+    return warning("host port names", reason, remedy, concerning("resolved", device))
 
 
 HOOKS = RuntimeHooks(settings=lambda _: [HostPortNames()])

@@ -9,11 +9,12 @@ from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import VmNic, running_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import derived
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.topology import Topology
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
@@ -44,7 +45,8 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
                 write_leases(network, difference.get(network) or ())
             except OSError as error:
                 reason = f"cannot publish the DHCP leases of libvirt network '{network.name}': {error}"
-                problems[network] = Problem("in-sync", reason)
+                remedy = "make the file writable, so that 'virsh domifaddr' shows the addresses"
+                problems[network] = warning("DHCP leases", reason, remedy, concerning("file", network.name))
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
