@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 
 import pytest
 
@@ -38,7 +39,9 @@ def test_connections_survive_migrations_and_the_hosts_stay_closed(tmp_path):
         flows = lab.run("hv1", "vswitchctl", "flows", "out-hv1", "--table", "exit_guard")
         assert cluster_address.partition(":")[0] in flows
         lab.ok("fail", "daemon", "hv1")
+        lab.run("hv1", sys.executable, "-m", "vswitchctl.cli.uninstall", "release-table")
         lab.run("hv1", "nft", "flush", "ruleset")
+        assert "exit" not in lab.run("hv1", "nft", "list", "tables")
         check_hosts_are_closed(lab, HOSTS, "hv3")
         assert datagrams_that_arrive(namespace(lab, "hv3", NODE), provider, PEER) == {PEER}
         lab.ok("heal")

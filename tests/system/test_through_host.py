@@ -28,6 +28,7 @@ from tests.support.scenarios.rented_server import (
 from tests.support.traffic.frames import socket_in
 from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
+from vswitchctl.drivers.through_host.held_copy import release_copies
 from vswitchctl.topology.queries.through_host import exit_device
 
 # The tests that concern only the host's own settings are not repeated on the slow kernel datapath.
@@ -210,7 +211,9 @@ def test_flows_protect_the_hosts_without_nftables_and_without_the_daemon(stack, 
         until_pinged("web1", FAR6, output)
         stack.kill_daemon()
         try:
+            release_copies()
             run("nft", "flush", "ruleset")
+            assert not run("nft", "list", "tables")
             own = HOST4, HOST6, "192.168.122.1", "192.168.122.255", "fd00:122::1", "198.19.0.1", "198.19.0.5"
             for sender in ("web1", "mail1", "lab1"):
                 assert datagrams_that_arrive(sender, HOST, *own, "fd00:a::1", "2001:db8:1::") == set()
@@ -306,6 +309,7 @@ def test_a_stream_of_datagrams_recovers_from_a_deleted_table(stack, applied):
         with serving("web1"), socket_in(PROVIDER, socket.AF_INET, socket.SOCK_DGRAM, 0) as client:
             client.settimeout(0.5)
             stack.kill_daemon()
+            release_copies()
             run("nft", "flush table inet vswitchctl-exit")
             client.sendto(b"?", (HOST4, 8080))
             stack.cli("up")
@@ -319,7 +323,7 @@ def test_a_stream_of_datagrams_recovers_from_a_deleted_table(stack, applied):
 
             until(is_answered, "the same client reaches the forward", 20)
             run("nft", "flush table inet vswitchctl-exit")
-            until(lambda: "masquerade" in run("nft", "list ruleset"), "the rules are back")
+            until(lambda: "masquerade" in run("nft", "list table inet vswitchctl-exit"), "the rules are back")
     finally:
         run("nft", "delete table inet other")
 

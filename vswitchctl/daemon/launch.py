@@ -316,6 +316,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
     if not system_ovs_running(settings):
         _check_host_stays_connected()  # A purge may have left an uplink.
         stop_services()
+        release_exit_table()
         _seal_kernel_ports()
     embedded.down(purge=purge and failure is None)
     _report_stopped(settings, initial_pids, had_daemon, tell)
@@ -323,6 +324,13 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
         raise failure
     if purge:
         _report_purged(settings, tell)
+
+
+def release_exit_table() -> None:
+    """End the process that protects the table of the routers with `through_host` from `flush ruleset`."""
+    from vswitchctl.drivers.through_host.held_copy import release_copies  # The import of pyroute2 is slow.
+
+    release_copies()
 
 
 def _purge_networks(settings: Settings, report: Report, tell: Report) -> None:

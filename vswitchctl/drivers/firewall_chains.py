@@ -45,7 +45,7 @@ def find_dropping_chains(hook: str) -> DroppingChains:
         chain = Chain(base["family"], base["table"], base["name"])
         if base.get("hook") != hook or chain.family not in VERSIONS_OF_FAMILY:
             continue
-        if chain.table in (NAME, "firewalld"):
+        if chain.table.startswith(NAME) or chain.table == "firewalld":
             continue
         drops = _find_drops(chain, rules, {})
         if base.get("policy") == "drop" or True in drops:

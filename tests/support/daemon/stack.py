@@ -38,6 +38,7 @@ def kill(pid: int) -> None:
 OURS = (
     *("vswitchctl.cli.main run", "vswitchctl.drivers.processes.supervisor_process"),
     "vswitchctl-dhcp",
+    "vswitchctl-hold-table",
 )
 
 

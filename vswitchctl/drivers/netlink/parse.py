@@ -74,6 +74,15 @@ def attributes(data: bytes, at: int) -> dict[int, bytes]:
     return payloads
 
 
+def list_attributes(data: bytes) -> Iterator[bytes]:
+    """Yield the payloads of a list, whose attributes all have the same type."""
+    at = 0
+    while at < len(data):
+        length, _ = ATTRIBUTE.unpack_from(data, at)
+        yield data[at + 4 : at + length]
+        at += (length + 3) & ~3
+
+
 @dataclass(frozen=True, slots=True)
 class Tun:
     """Holds the settings of a TUN device.

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from vswitchctl.drivers.through_host import routes, routing_rules, sysctls, table, witness
+from vswitchctl.drivers.through_host import held_copy, routes, routing_rules, sysctls, table, witness
 
 
 def stop_forwarding() -> None:
-    """Undo the forwarding, and then delete the table that restricts it. Raises ApplyError and OSError."""
+    """Undo the forwarding, and then delete the tables that restrict it. Raises ApplyError and OSError."""
     sysctls.set_ipv4_forwarding(())
     sysctls.set_ipv6_forwarding(False, ())
     routes.set_proxies(frozenset())
     routes.set_routes(frozenset())
     routing_rules.set_own_rules(frozenset())
+    held_copy.release_copies()
     table.delete_table()
     witness.delete_witnesses()

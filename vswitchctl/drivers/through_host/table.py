@@ -77,33 +77,42 @@ class Table:
     """Keeps the table loaded. The methods may raise ApplyError and OSError."""
 
     def __init__(self) -> None:
-        self._contents = ""  # The script that was last loaded.
+        self.contents = ""  # The script that was last loaded.
         self._listing = ""  # What nft printed for the table right after that.
-        self._generation = b""  # The version of the kernel's whole ruleset when the table was last intact.
+        self.generation = b""  # The version of the kernel's whole ruleset when the table was last intact.
 
     def load(self, contents: str) -> bool:
         """Replace the table in one transaction unless it has these contents, and return whether it did."""
-        if contents == self._contents and self.is_intact():
+        if contents == self.contents and self.is_intact():
             return False
-        self._contents = ""  # If a step below fails, the next call loads the table again.
+        self.contents = ""  # If a step below fails, the next call loads the table again.
         _nft("-f", "-", script=f"{_DELETE}table inet {NAME} {{\n{contents}\n}}\n")
         generation = read_generation()
         listing = _list_table()
-        self._generation = generation
+        if not listing:  # A firewall has just flushed the ruleset, so `is_intact` asks for another load.
+            self._listing = ""
+            return True
+        self.generation = generation
         self._listing = listing
-        self._contents = contents
+        self.contents = contents
         return True
 
     def is_intact(self) -> bool:
         """Check that no other program has changed the table. This is cheap while no rule changes anywhere."""
         generation = read_generation()
-        if generation == self._generation:
+        if generation == self.generation:
             return True
-        if not table_exists() or _list_table() != self._listing:
+        if not self._listing or _list_table() != self._listing:
             return False
-        self._generation = generation  # Only other tables have changed.
+        self.generation = generation  # Only other tables have changed.
         return True
 
 
 def _list_table() -> str:
-    return _nft("--stateless", "--terse", "list", "table", "inet", NAME)
+    """Return what nft prints for the table, or '' if it does not exist."""
+    try:
+        return _nft("--stateless", "--terse", "list", "table", "inet", NAME) if table_exists() else ""
+    except ApplyError:
+        if table_exists():
+            raise
+        return ""

@@ -26,6 +26,9 @@ _FAMILIES: Final = {4: "ip", 6: "ip6"}
 AFTER_FIREWALLS: Final = 1000
 """A chain with this priority sees only the packets that the host's firewalls have accepted."""
 
+COUNTING_CHAINS: Final = ("arrived", "passed")
+"""These chains serve only the health check."""
+
 
 def probe_counter(device: str, version: int) -> str:
     return f"{device}-probes{version}"

@@ -14,17 +14,19 @@ from vswitchctl.drivers.through_host import routes, routing_rules, sysctls
 from vswitchctl.drivers.through_host.cleanup import stop_forwarding
 from vswitchctl.drivers.through_host.connections import delete_datagram_entries
 from vswitchctl.drivers.through_host.exit_routes import ExitWays, find_exit_ways, find_opened_devices
+from vswitchctl.drivers.through_host.held_copy import HeldCopy
 from vswitchctl.drivers.through_host.listeners import Listener
 from vswitchctl.drivers.through_host.routes import Address, Route, RoutingEvents
 from vswitchctl.drivers.through_host.table import NAME, Table, has_fib
 from vswitchctl.drivers.through_host.witness import add_witnesses
-from vswitchctl.features.through_host.rules import Rules, join_ways
+from vswitchctl.features.through_host.rules import COUNTING_CHAINS, Rules, join_ways
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -103,6 +105,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
 
     def __init__(self) -> None:
         self._table = Table()
+        self._copy = HeldCopy(self._table, COUNTING_CHAINS)
         self._exits: Sequence[Exit] = ()
         self._applied: _Applied | None = None
         self._events: RoutingEvents | None = None
@@ -144,6 +147,8 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             owner: _describe_kept_port(min(listeners)) for owner, listeners in kept.items() if listeners
         }
         problems |= _set_routes(items)
+        if self._copy.refusal:
+            problems = dict.fromkeys(items, _describe_missing_copy(self._copy.refusal)) | problems
         proxies = set[tuple[str, AnyAddress]]()
         for item in items.values():
             for address in item.proxied:
@@ -163,6 +168,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         self._exits = ()
         if self._may_forward:
             stop_forwarding()
+            self._copy.close()
             self._may_forward = False
 
     @property
@@ -192,6 +198,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
         former_sources = way.addresses if self._sources is None else self._sources
         retired = former_sources - way.sources
         is_new = self._table.load(rules.text())
+        self._copy.update()
         if is_new:
             devices = ", ".join(sorted(way.devices)) or "no device"
             LOG.info("loaded the nftables table %s, which forwards through %s", NAME, devices)
@@ -216,7 +223,7 @@ class HostForwarding(HostSetting[Owner, HostExit]):
             self._opened_devices = find_opened_devices(self._exits)
             if self._opened_devices != former or ways != _find_ways_out(self._exits):
                 return 0.0
-        if sysctl_values == self._read_sysctls(ways) and self._table.is_intact():
+        if sysctl_values == self._read_sysctls(ways) and self._table.is_intact() and not self._copy.is_due():
             return POLL_INTERVAL
         return 0.0
 
@@ -234,6 +241,17 @@ def _describe_kept_port(listener: Listener) -> Problem:
         "failed",
         f"{listener.protocol} port {listener.port} is not forwarded, because a program of the host listens "
         "on it. Stop that program, or forward another port",
+    )
+
+
+def _describe_missing_copy(refusal: str) -> Problem:
+    return warning(
+        "firewall",
+        "a firewall that runs 'flush ruleset', as Debian's nftables.conf does at each reload, resets the "
+        "busy connections of the routers with 'through_host', and stops their NAT until the daemon has "
+        f"restored its table. There is no copy that outlasts this command, because {refusal}",
+        "use Linux 5.12 or later, or let the firewall flush only its own tables",
+        concerning("flush"),
     )
 
 
