@@ -11,10 +11,12 @@ import pytest
 
 from tests.support.waiting import until
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, find_missing_connections
+from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb import zone_timeouts
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
+from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.nat import standby_connections as nat_standby
@@ -72,6 +74,36 @@ def test_exactly_the_named_zones_get_the_policy(switch) -> None:
     assert not switch.ovs.vsctl("list", "Datapath").strip()
 
 
+def test_timeouts_and_stored_limits_share_the_row_of_a_zone(switch) -> None:
+    """Before release 3.3, the database has no limits, and the commands set all of them."""
+    stored = StoredLimits(lambda: switch.remote)
+    limits = ZoneLimits("netdev", Unixctl(switch.ovs.rundir), stored)
+
+    def has_reached(wanted):
+        present = {zone: count.most for zone, count in limits.read([1, 2, 3]).items() if count.most}
+        limits.replace(present, wanted)
+        return present == wanted
+
+    switch.set_timeouts(1)
+    until(lambda: has_reached({3: 30}), "a command has set the limit")
+    has_column = "limit" in switch.ovs.vsctl("list", "CT_Zone")
+    if has_column:
+        switch.ovs.vsctl("set-zone-limit", "netdev", "9", "90")
+    until(lambda: has_reached({1: 10, 2: 20}), "the limits have changed")
+    switch.set_timeouts(1, 2)
+    assert switch.zones_with_long_timeout() == [1, 2] and has_reached({1: 10, 2: 20})
+
+    switch.ovs.vsctl("del-br", "br0")
+    switch.add_bridge("br1")
+    until(lambda: has_reached({1: 10, 2: 20}), "a new datapath has the limits")
+    switch.set_timeouts(1, 2)
+    until(lambda: has_reached({2: 20, 3: 30}), "the limits have changed again")
+    stored.clear()
+    assert switch.zones_with_long_timeout() == [1, 2]
+    switch.set_timeouts()
+    assert switch.ovs.vsctl("list", "CT_Zone").count("_uuid") == has_column
+
+
 def test_the_policy_returns_after_the_last_bridge_was_replaced(switch) -> None:
     switch.set_timeouts(1)
     switch.ovs.vsctl("del-br", "br0")
@@ -121,7 +153,7 @@ def test_a_zone_that_another_program_adds_during_the_write_stays(switch, monkeyp
 
     def plan_and_interfere(*arguments):
         transactions = plan(*arguments)
-        switch.ovs.vsctl("add-zone-tp", "netdev", "zone=2", "udp_multiple=7")
+        switch.ovs.vsctl("--may-exist", "add-zone-tp", "netdev", "zone=2", "udp_multiple=7")
         return transactions
 
     monkeypatch.setattr(zone_timeouts, "_plan_transactions", plan_and_interfere)

@@ -11,10 +11,11 @@ import pytest
 import yaml
 
 from tests.support.daemon.appctl import appctl
-from tests.support.daemon.stack import Stack
+from tests.support.daemon.stack import Stack, kill
 from tests.support.scenarios.nat import FAR, FILE, RED2, translated
 from tests.support.soak.markers import for_soak
 from tests.support.traffic.frames import socket_in
+from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.both_datapaths
@@ -61,3 +62,18 @@ def test_a_late_reply_passes_nat_and_an_acl(translated: Stack, tmp_path: Path, s
     translated.cli("destroy", "nat", "--yes")
     until(lambda: not translated.vsctl("list", "Datapath").strip(), "the timeouts are deleted")
     translated.apply(FILE)
+
+
+@pytest.mark.userspace_only
+def test_the_timeouts_return_after_a_restart_of_the_switch(translated: Stack) -> None:
+    def has_long_timeout() -> bool:
+        appctl(translated, "dpctl/flush-conntrack")
+        with socket_in(RED2, socket.AF_INET, socket.SOCK_DGRAM) as client:
+            client.sendto(b"request", (FAR, PORT))
+        until_pinged(RED2, FAR, "the datagram before this ping has passed")
+        return min(remaining_seconds(translated), default=0) >= 120
+
+    until(has_long_timeout, "the router has its timeouts")
+    kill(int((translated.rundir / "ovs-vswitchd.pid").read_text()))
+    until_pinged(RED2, FAR, "the switch is back")
+    until(has_long_timeout, "the router has its timeouts again")

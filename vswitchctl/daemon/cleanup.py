@@ -10,6 +10,7 @@ from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.netlink.wireguard.device import delete_device
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
+from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.drivers.through_host.cleanup import stop_forwarding
@@ -122,6 +123,7 @@ def _delete_with_loop(settings: Settings) -> list[str]:
         )
         last_pass = loop.finish(REMOTE_SWITCH_TIMEOUT)
         if not last_pass.stale:  # `stale` is the reason why the pass could not finish, if any.
+            StoredLimits(switch.place.remote).clear()
             loop.ovs.set_zone_timeouts({})
         if loop.domains is not None:
             remove_own_networks(loop.domains)
@@ -150,6 +152,7 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
         if switch is not None:
             failures += switch.apply(plan.ovs_down)
             switch.wait_applied(SWITCH_TIMEOUT)
+            StoredLimits(lambda: settings.ovs_remote).clear()
             switch.set_zone_timeouts({})
         failures += netlink.apply(plan.netlink_down)
         # Remove the packet filters from NICs that are no longer uplinks.

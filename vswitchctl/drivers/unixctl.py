@@ -107,6 +107,13 @@ class Unixctl:
         except (OSError, ValueError):
             return None
 
+    def instance(self) -> str:
+        """Return a text that changes whenever ovs-vswitchd starts. Raises Unreachable."""
+        try:
+            return str((self.rundir / "ovs-vswitchd.pid").stat().st_mtime_ns)
+        except OSError as error:
+            raise self._unreachable(f"ovs-vswitchd (run directory {self.rundir}) is not running") from error
+
     def _socket(self) -> Path:
         """Return the path of ovs-vswitchd's control socket. Raises Unreachable without a valid pidfile."""
         pid = self.process_id()

@@ -50,6 +50,7 @@ class SettingContext:
     """The drivers that host settings may use."""
 
     ovs: Ovs
+    ovs_remote: Callable[[], str]
     libvirt: LibvirtDriver | None
     store: IntentDatabase
     appctl: Unixctl

@@ -117,7 +117,7 @@ class OvsStandIn:
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Do nothing, because the simulated switch samples no packets."""
 
-    def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
+    def set_zone_timeouts(self, zones: Mapping[str, Set[int]], instance: str = "") -> TimeoutResult:
         """Do nothing, because the simulated switch tracks no connections."""
         return TimeoutResult()
 

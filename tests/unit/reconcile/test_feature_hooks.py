@@ -52,6 +52,12 @@ def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_pat
 
 def test_the_hooks_create_every_host_setting(tmp_path: Path) -> None:
     context = SettingContext(
-        ovs=None, libvirt=SimpleNamespace(), store=None, appctl=None, state_dir=tmp_path, run_dir=tmp_path
+        ovs=None,
+        ovs_remote=str,
+        libvirt=SimpleNamespace(),
+        store=None,
+        appctl=None,
+        state_dir=tmp_path,
+        run_dir=tmp_path,
     )
     assert set(map(type, create_host_settings(context))) == feature_subclasses(HostSetting) > set()

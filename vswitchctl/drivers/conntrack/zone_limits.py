@@ -6,8 +6,10 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 
+from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.runtime.differences import new_or_changed
 
 ZONES_PER_COMMAND = 250
 """One command names at most this many zones.
@@ -30,8 +32,9 @@ class ZoneLimits:
     reply, and UserError if the datapath refuses a command.
     """
 
-    def __init__(self, kind: str, appctl: Callable[..., str]) -> None:
+    def __init__(self, kind: str, appctl: Callable[..., str], stored: StoredLimits | None = None) -> None:
         self._kind = kind
+        self._stored = stored
         self._datapath = f"{kind}@ovs-{kind}"
         self._appctl = appctl
 
@@ -58,6 +61,15 @@ class ZoneLimits:
             for zone, limit, count in _LINE.findall(output):
                 counts[int(zone)] = ZoneCount(int(count), int(limit))
         return counts
+
+    def replace(self, old: Mapping[int, int], new: Mapping[int, int]) -> None:
+        """Change the limits from `old` to `new`, through the database if another program has limits there."""
+        try:
+            self.limit(new_or_changed(old, new))
+            self.lift(old.keys() - new.keys())
+        except UserError:
+            if self._stored is None or not self._stored.replace(self._kind, old, new):
+                raise
 
     def limit(self, limits: Mapping[int, int]) -> None:
         """Set the maximum number of connections for each given zone, without closing any connection."""

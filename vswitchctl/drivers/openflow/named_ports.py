@@ -115,7 +115,7 @@ class NamedPorts:
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Do nothing, because sFlow can be configured only through OVSDB."""
 
-    def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
+    def set_zone_timeouts(self, zones: Mapping[str, Set[int]], instance: str = "") -> TimeoutResult:
         """Do nothing, because conntrack timeouts can be configured only through OVSDB."""
         return TimeoutResult()
 

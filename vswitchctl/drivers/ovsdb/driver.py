@@ -271,15 +271,16 @@ class OvsdbDriver:
         with self._identity.shown():
             return read_queues(self._database.remote, bridges)
 
-    def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
+    def set_zone_timeouts(self, zones: Mapping[str, Set[int]], instance: str = "") -> TimeoutResult:
         """Set the timeouts for NAT on the given conntrack zones, and remove them from other zones.
 
-        `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
+        `zones` maps a datapath type, such as 'netdev', to zone IDs. `instance` identifies the running
+        ovs-vswitchd. Raises Unreachable and ApplyError.
         """
         with self._database.lock:
             root = root_row(self._api.tables)
             next_cfg = root.next_cfg if root and self.connected else 0
-        return self._zone_timeouts.assign(zones, next_cfg)
+        return self._zone_timeouts.assign(zones, next_cfg, instance)
 
     def reconfigure(self) -> None:
         """Make ovs-vswitchd apply its configuration and store its status again. Raises Unreachable.

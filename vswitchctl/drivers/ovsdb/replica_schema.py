@@ -92,6 +92,7 @@ TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
     "tables": {
         "Open_vSwitch": {
             "datapaths": _map("string", {"type": "uuid", "refTable": "Datapath"}),
+            "ovs_version": _OPTIONAL_STRING,
             **_columns_of_type({"type": "integer"}, "next_cfg", "cur_cfg"),
         },
         "Bridge": {"datapath_type": _STRING},

@@ -1,4 +1,4 @@
-"""Query OVSDB tables on demand, for data that is needed too rarely to keep a live local copy."""
+"""Query and change OVSDB tables on demand, for data that is needed too rarely to keep a live local copy."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
-from vswitchctl.errors import Unreachable
+from vswitchctl.errors import ApplyError, Unreachable
 from vswitchctl.runtime.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(10.0)
@@ -18,14 +18,14 @@ Row = Mapping[str, Any]
 
 
 def select(
-    remote: str, database: str, columns: Mapping[str, Sequence[str]], seconds: float = QUERY_TIMEOUT
+    remote: str, database: str, columns: Mapping[str, Sequence[str] | None], seconds: float = QUERY_TIMEOUT
 ) -> dict[str, list[Row]]:
     """Read tables in one transaction, and return the rows of each table. Raises Unreachable.
 
-    `columns` lists the columns to read from each table, and may include '_uuid'.
+    `columns` lists the columns to read from each table, and may include '_uuid'. None stands for all.
     """
     operations = [
-        {"op": "select", "table": table, "where": [], "columns": list(names)}
+        {"op": "select", "table": table, "where": [], **({} if names is None else {"columns": list(names)})}
         for table, names in columns.items()
     ]
     results = _call(remote, "transact", [database, *operations], seconds)
@@ -35,6 +35,16 @@ def select(
             raise Unreachable(f"the database at {remote} refused a query of table {table}: {result}")
         rows[table] = [{name: _decode_value(value) for name, value in row.items()} for row in result["rows"]]
     return rows
+
+
+def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> None:
+    """Run operations of RFC 7047 in one transaction. Raises Unreachable and ApplyError."""
+    if not operations:
+        return
+    for result in _call(remote, "transact", [database, *operations], QUERY_TIMEOUT):
+        if result and "error" in result:
+            reason = result.get("details") or result["error"]
+            raise ApplyError(f"the database at {remote} refused a change: {reason}")
 
 
 class ServedDatabase(NamedTuple):

@@ -1,4 +1,4 @@
-"""Report full conntrack zones, a crowded conntrack table, and connection limits that do not work."""
+"""Report full conntrack zones and a crowded conntrack table."""
 
 from __future__ import annotations
 
@@ -52,23 +52,6 @@ def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, sourc
     )
 
 
-def _unreadable_limits_warning(datapath: str, error: UserError) -> Fault:
-    return Fault(
-        area="switch",
-        check="connection limits",
-        severity=Health.DEGRADED,
-        reason=(
-            f"cannot read the connection limits of datapath '{datapath}', so one tenant may be able to fill "
-            f"the connection table that all tenants share: {error.message}"
-        ),
-        remedy=(
-            "look for the cause in the log of ovs-vswitchd. The kernel datapath needs a kernel with "
-            "CONFIG_NETFILTER_CONNCOUNT. To run without limits, set VSWITCHCTL_CONNECTION_LIMITS=off"
-        ),
-        concern=concerning("unreadable", datapath),
-    )
-
-
 def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[Fault]:
     table = limits.table()
     total = limits.total()
@@ -87,7 +70,7 @@ def _crowded_table_warnings(limits: ZoneLimits) -> Iterator[Fault]:
 
 
 def check_connection_limits(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
-    """Warn of each interface that has reached its limit of connections, and of problems with the limits."""
+    """Warn of each interface that has reached its limit of connections, and of a crowded table."""
     holders = find_zone_owners(snapshot.intent, snapshot.host)
     tenants = {holder.tenant for holder in holders.values()}
     needs_limits = sources.settings().connection_limits != "off" and len(tenants) > 1
@@ -95,9 +78,7 @@ def check_connection_limits(sources: HealthSources, snapshot: HealthSnapshot) ->
         limits = ZoneLimits(datapath, sources.appctl)
         try:
             counts = limits.read(holders)
-        except UserError as error:
-            if needs_limits:
-                yield _unreadable_limits_warning(datapath, error)
+        except UserError:  # The setting `ConnectionLimits` warns about that.
             continue
         if needs_limits and datapath == "system":
             yield from _crowded_table_warnings(limits)

@@ -14,7 +14,6 @@ from vswitchctl.features.conntrack.quotas import TENANT_DIVISOR, calculate_zone_
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.holders import Holder
-from vswitchctl.runtime.differences import new_or_changed
 from vswitchctl.runtime.logs import about
 
 LOG = logging.getLogger(__name__)
@@ -97,8 +96,7 @@ class StandingLimits:
     def _replace_limits(self, old: Mapping[int, int], new: Mapping[int, int]) -> None:
         # If one of the commands fails, any zone of either set may be left with a limit.
         self._limited = old.keys() | new.keys()
-        self._limits.limit(new_or_changed(old, new))
-        self._limits.lift(old.keys() - new.keys())
+        self._limits.replace(old, new)
         self._limited = set(new)
 
 

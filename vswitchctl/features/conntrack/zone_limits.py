@@ -7,14 +7,16 @@ import math
 from collections.abc import Callable, Mapping
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
+from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.conntrack.quotas import find_zone_owners
 from vswitchctl.features.conntrack.table_sharing import StandingLimits, create_sharing
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.state.changes import Kind
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.number_holders import ZoneClaims, zone_claims
@@ -45,7 +47,10 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
     check_interval = UPDATE_INTERVAL
     needs_only_bridges = True
 
-    def __init__(self, appctl: Callable[..., str], mode: str = "auto") -> None:
+    def __init__(
+        self, appctl: Callable[..., str], mode: str = "auto", stored: StoredLimits | None = None
+    ) -> None:
+        self._stored = stored
         self._appctl = appctl
         self._mode = mode
         self._sharing: dict[str, StandingLimits] = {}
@@ -67,6 +72,8 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
         full: dict[Owner, int] = {}
         problems: dict[_Table, Problem] = {}
         self._working_datapaths = set()
+        if self._stored is not None and not any(difference.values()):
+            self._stored.clear()
         for datapath in sorted({datapath for datapath, _ in difference}):
             try:
                 counts = self._sharing_of(datapath).update(owners)
@@ -101,7 +108,8 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
 
     def _sharing_of(self, datapath: str) -> StandingLimits:
         if datapath not in self._sharing:
-            self._sharing[datapath] = create_sharing(self._mode, datapath, ZoneLimits(datapath, self._appctl))
+            limits = ZoneLimits(datapath, self._appctl, self._stored)
+            self._sharing[datapath] = create_sharing(self._mode, datapath, limits)
         return self._sharing[datapath]
 
     def _warn_of_full_zones(self, full: dict[Owner, int]) -> None:
@@ -118,8 +126,12 @@ class ConnectionLimits(HostSetting[_Table, ZoneClaims | None]):
 
 def _describe_refusal(datapath: str, error: Exception) -> Problem:
     """Return only a warning, because the networks work on a kernel that cannot limit zones."""
-    return Problem(
-        "in-sync",
+    return warning(
+        "connection limits",
         f"cannot update the connection limits of datapath '{datapath}', so one tenant may be able to fill "
         f"the connection table that all tenants share: {error}",
+        "look for the cause in the log of ovs-vswitchd, and in 'ovs-vsctl list CT_Zone'. The kernel datapath "
+        "needs a kernel with CONFIG_NETFILTER_CONNCOUNT. To run without limits, set "
+        "VSWITCHCTL_CONNECTION_LIMITS=off",
+        concerning("unreadable", datapath),
     )

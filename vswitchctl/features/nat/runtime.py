@@ -25,5 +25,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
 
 
 HOOKS = RuntimeHooks(
-    workers=create_workers, settings=lambda context: [NatTimeouts(context.ovs)], saved_facts=restore_failures
+    workers=create_workers,
+    settings=lambda context: [NatTimeouts(context.ovs, context.appctl)],
+    saved_facts=restore_failures,
 )

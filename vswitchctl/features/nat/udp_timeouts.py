@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping
 
+from vswitchctl.drivers.unixctl import Unixctl
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.topology.queries.number_holders import zone_claims
@@ -39,8 +41,9 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
     needs_only_bridges = True
     check_interval = 30.0  # The daemon is not notified if another program changes the timeouts.
 
-    def __init__(self, ovs: Ovs) -> None:
+    def __init__(self, ovs: Ovs, appctl: Unixctl) -> None:
         self._ovs = ovs
+        self._appctl = appctl
         self._may_have_timeouts = True
 
     def desired(self, inputs: SettingInputs) -> dict[_Table, Wanted[frozenset[int]]]:
@@ -60,7 +63,7 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
         for (datapath, _), zones in difference.items():
             by_datapath[datapath].update(zones or ())
         self._may_have_timeouts = True
-        result = self._ovs.set_zone_timeouts(by_datapath)
+        result = self._ovs.set_zone_timeouts(by_datapath, self._appctl.instance() if difference else "")
         if not result.complete:
             waiting = Problem("waiting", self.describe_waiting(frozenset()))
             return dict.fromkeys(difference or [("", "")], waiting)
@@ -78,8 +81,10 @@ class NatTimeouts(HostSetting[_Table, frozenset[int]]):
 
 
 def _describe_foreign_zone(zone: int) -> Problem:
-    return Problem(
-        "in-sync",
+    return warning(
+        "NAT timeouts",
         f"another program has configured conntrack zone {zone}, so UDP connections through NAT may expire in "
-        "less than two minutes. To see the zone's settings, run: ovs-vsctl list CT_Zone",
+        "less than two minutes",
+        "to see the zone's settings, run: ovs-vsctl list CT_Zone",
+        concerning("foreign-zone", zone),
     )

@@ -9,21 +9,19 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.diagnostics.health.check import HealthSnapshot
+from vswitchctl.diagnostics.doctor.reconcile import setting_faults
+from vswitchctl.diagnostics.doctor.site_warnings import is_warning
 from vswitchctl.errors import UserError
-from vswitchctl.features.conntrack import health
 from vswitchctl.features.conntrack.quotas import calculate_zone_limits
 from vswitchctl.features.conntrack.zone_limits import ConnectionLimits
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.conntrack import ZoneCount
-from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.state.resources import DesiredState, OvsBridgeSpec, OvsState, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.diff import Delta
-from vswitchctl.reconcile.host_setting import SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import Attempt, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
-from vswitchctl.settings import Settings
 
 USERSPACE, KERNEL = 3_000_000, 262_144
 """Connections that Open vSwitch's own table takes, and what Linux often allows."""
@@ -176,19 +174,23 @@ def test_a_full_zone_is_reported_once_with_two_datapaths(caplog: pytest.LogCaptu
 
 
 @pytest.mark.parametrize(
-    ("tenants", "mode", "warns"), [("ab", "auto", 1), ("aa", "auto", 0), ("ab", "off", 0)]
+    ("is_shared", "mode", "warns"), [(True, "auto", 1), (False, "auto", 0), (True, "off", 0)]
 )
-def test_doctor_reports_a_failed_read_if_limits_are_needed(
-    monkeypatch: pytest.MonkeyPatch, tenants: str, mode: str, warns: int
+@pytest.mark.parametrize("refused", ["dpctl/ct-get-limits", "dpctl/ct-set-limits"])
+def test_doctor_reports_a_refusal_if_limits_are_needed(
+    is_shared: bool, mode: str, warns: int, refused: str
 ) -> None:
-    def refuse(*_: str) -> str:
-        raise UserError("failed to get conntrack limit Operation not supported")
+    def appctl(command: str, *_: str) -> str:
+        if command == refused:
+            raise UserError("Operation not supported")
+        return "1000"
 
-    holders = {zone: Holder(Owner("t", f"interfaces/n{zone}:i"), one) for zone, one in enumerate(tenants, 1)}
-    monkeypatch.setattr(health, "find_zone_owners", lambda *_: holders)
-    bridges = {"br": SimpleNamespace(datapath_type="system", far=False)}
-    last_pass = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
-    sources = SimpleNamespace(appctl=refuse, settings=lambda: Settings(connection_limits=mode))
-    faults = health.check_connection_limits(sources, HealthSnapshot("hv1", {}, last_pass))
-    found = [fault.reason for fault in faults]
-    assert len(found) == warns and all(text.endswith("Operation not supported") for text in found)
+    limits = ConnectionLimits(appctl, mode)
+    topology = with_second_tenant(lan()) if is_shared else lan()
+    inputs = inputs_with(Stored(topology, 1, {}, zones={"a:i": 1, "b:i": 2}), "netdev")
+    wanted = limits.desired(inputs)
+    problems = limits.apply({table: item.value for table, item in wanted.items()}, inputs)
+    snapshot = SimpleNamespace(settings={ConnectionLimits: Attempt(wanted, problems)})
+    found = [fault.as_finding() for fault in setting_faults(SimpleNamespace(snapshot=lambda: snapshot))]
+    assert len(found) == warns
+    assert all(is_warning(one) and one.found.endswith("Operation not supported") for one in found)
