@@ -7,6 +7,7 @@ import signal
 import subprocess
 from collections import Counter
 from contextlib import ExitStack
+from ipaddress import ip_interface
 from itertools import permutations
 from pathlib import Path
 
@@ -116,6 +117,30 @@ def copied_routes(host: Host) -> list[str]:
     ).splitlines()
     assert any(route.startswith("User: ") and " dev underlay" in route for route in routes)
     return [route for route in routes if route.startswith("Cached: ") and " dev underlay" in route]
+
+
+def test_a_routing_rule_for_the_tunnel_address_changes_nothing(hosts: dict[str, Host], mtu: int) -> None:
+    """Open vSwitch follows such a rule since release 3.7. One for all sources is what a VPN adds."""
+    bridge = underlay_bridge("eth1")
+    address = ip_interface(
+        inside("ip", "-brief", "address", "show", "dev", bridge, namespace="hv1").split()[2]
+    )
+    ip = "ip", f"-{address.version}"
+    inside(*ip, "route", "add", str(address.network), "dev", "eth1", "table", "100", namespace="hv1")
+    try:
+        for source in (str(address.ip), "all"):
+            inside(*ip, "rule", "add", "from", source, "lookup", "100", namespace="hv1")
+            try:
+                for command in (
+                    "version",
+                    "revalidator/purge",
+                ):  # Let it read the rule, and forget its paths.
+                    inside("ovs-appctl", "-t", str(hosts["hv1"].vswitchd()), command, namespace="hv1")
+                inside("ping", "-c3", "-i0.2", "-w10", "10.1.0.2", namespace="web1")
+            finally:
+                inside(*ip, "rule", "delete", "from", source, "lookup", "100", namespace="hv1")
+    finally:
+        inside(*ip, "route", "flush", "table", "100", namespace="hv1")
 
 
 def test_a_broadcast_arrives_once_everywhere(mtu: int) -> None:

@@ -8,6 +8,9 @@ Always end an update by adding a route. Deleting a route breaks the bridge's tun
 
 An underlay bridge must have no kernel routes, not even a local route. ovs-vswitchd would delete and reload
 them whenever any device changes (route_table_reset in lib/route-table.c).
+
+Since release 3.7, ovs-vswitchd follows the host's routing rules, which may lead past these routes
+(ovs_router_lookup in lib/ovs-router.c). Each tunnel address therefore gets a rule that comes before them.
 """
 
 from __future__ import annotations
@@ -15,11 +18,12 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_interface
 
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.changes import Change, Failure
-from vswitchctl.model.state.resources import RouteSpec
+from vswitchctl.model.state.resources import RouteSpec, UnderlaySpec
 
 MAX_ATTEMPTS = 3
 """A route command is attempted at most this many times.
@@ -27,12 +31,17 @@ MAX_ATTEMPTS = 3
 ovs-vswitchd refuses a route through a bridge until its main loop has noticed the bridge's address.
 """
 
-_ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC ")
+_ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC (\S+)")
 """This pattern matches a user-added route in the output of ovs/route/show (lib/ovs-router.c)."""
 
 # The empty third group stands for the gateway, so that both patterns have the same groups.
-_LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC \S+ local")
+_LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC (\S+) local")
 """This pattern matches the kernel's local routes in `ovs/route/show`, except link-local routes."""
+
+_RULE = re.compile(r"^User: 1: from (\S+) lookup main$", re.MULTILINE)
+"""This pattern matches the rule of a tunnel address in the output of ovs/route/rule/show."""
+
+_SHOW_RULES = ("ovs/route/rule/show",), ("ovs/route/rule/show", "-6")
 
 
 class TunnelRoutes:
@@ -44,17 +53,23 @@ class TunnelRoutes:
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
         """Return the routes in ovs-vswitchd by device. The result is empty if it does not reply.
 
-        The kernel's local routes are included, so that the caller can detect unwanted ones.
+        The kernel's local routes are included, so that the caller can detect unwanted ones. A route
+        counts as missing until its source address has a rule.
         """
         try:
-            lines = self._appctl("ovs/route/show").splitlines()
+            routes, *rules = self._appctl.many([("ovs/route/show",), *_SHOW_RULES])
         except Unreachable:
             return {}
+        if isinstance(routes, UserError):
+            raise routes
+        ruled = _parse_rules(rules)
         by_device = defaultdict[str, set[RouteSpec]](set)
-        for line in lines:
+        for line in routes.splitlines():
             match = _ROUTE.match(line) or _LOCAL_ROUTE.match(line)
-            if match:
-                to, device, via = match.groups(default="")
+            if not match:
+                continue
+            to, device, via, source = match.groups(default="")
+            if ruled is None or source in ruled or match.re is _LOCAL_ROUTE:
                 by_device[device].add(RouteSpec(to, via))
         return {device: frozenset(routes) for device, routes in by_device.items()}
 
@@ -62,10 +77,27 @@ class TunnelRoutes:
         """Add and delete routes until each underlay bridge has its desired routes. Return the failures."""
         failures = []
         for change in changes:
-            reason = self._apply(change)
+            reason = self._set_rules(change) or self._apply(change)
             if reason:
                 failures.append(Failure(change, reason))
         return failures
+
+    def _set_rules(self, change: Change) -> str:
+        """Give exactly the addresses of one bridge their rules. Return an error message, or '' on success.
+
+        A new rule takes effect with the route that is added next.
+        """
+        try:
+            ruled = _parse_rules(self._appctl.many(_SHOW_RULES))
+        except Unreachable as error:
+            return str(error)
+        if ruled is None:
+            return ""
+        wanted = _addresses(change.desired)
+        stale = (_addresses(change.observed) - wanted) & ruled
+        commands = [_rule_command("del", address) for address in sorted(stale)]
+        commands += [_rule_command("add", address) for address in sorted(wanted - ruled)]
+        return self._run(commands)
 
     def _apply(self, change: Change) -> str:
         """Apply the route changes of one bridge. Return an error message, or '' on success."""
@@ -109,6 +141,24 @@ class TunnelRoutes:
             arguments = first_command[1:]
             reason = f"{first_error} ({' '.join(arguments)})"
         return reason
+
+
+def _parse_rules(replies: Sequence[str | UserError]) -> set[str] | None:
+    """Return the addresses that have a rule, or None if this release of Open vSwitch knows no rules."""
+    addresses = set[str]()
+    for reply in replies:
+        if isinstance(reply, UserError):
+            return None
+        addresses.update(_RULE.findall(reply))
+    return addresses
+
+
+def _addresses(spec: UnderlaySpec | None) -> set[str]:
+    return set() if spec is None else {str(ip_interface(address).ip) for address in spec.addresses}
+
+
+def _rule_command(action: str, address: str) -> Sequence[str]:
+    return f"ovs/route/rule/{action}", f"from={address}", "prio=1", "table=main"
 
 
 def _is_failure(answer: str | UserError) -> bool:
