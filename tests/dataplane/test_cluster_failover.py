@@ -197,15 +197,16 @@ def test_two_members_in_maintenance_do_not_pass_the_leadership_back_and_forth() 
             until(lambda: members[leader].step_down(maintenance), "the leader resigns")
             return wait_for_leader(other_than=leader)
 
-        # Each server prefers the same successors, so the leadership soon alternates between two members.
+        # Some releases choose a fixed successor, and then only a member that has led twice will lead again.
         leaders = [wait_for_leader()]
         while leaders[-1] not in leaders[:-1]:
             leaders.append(hand_over(leaders[-1], []))
         pair = leaders[-2:]
         leader = leaders[-1]
-        for _ in range(2 * MAX_HANDOVERS):
-            leader = hand_over(leader, pair)
-            assert leader in pair
+        for _ in range(MAX_HANDOVERS):
+            successor = hand_over(leader, pair)
+            while successor != leader:  # A release that chooses at random would rarely return it unasked.
+                successor = hand_over(successor, [])
         assert not members[leader].step_down(pair)
         (dependency,) = members[leader].dependencies(pair)
         assert "keeps returning" in dependency.reason and not dependency.is_ending

@@ -16,6 +16,7 @@ from tests.support.traffic.frames import socket_in
 from tests.support.traffic.packets import checksum
 from tests.support.traffic.pings import pings
 from tests.support.waiting import until
+from vswitchctl.model.datapath_limits import PING_IDENTIFIERS, PORTLESS_NAT
 
 pytestmark = pytest.mark.userspace_only
 
@@ -48,7 +49,9 @@ def test_only_a_full_table_makes_a_dropped_ping_a_fault_of_the_nat(translated: S
     for namespace in (BLUE1, BLUE2):
         send(namespace, socket.IPPROTO_ICMP, echo_request(7))
         send(namespace, socket.IPPROTO_GRE, bytes(4))
-    until(lambda: count_collisions(translated) == 2, "the packets of the second sender are dropped")
+    version = translated.vsctl("get", "Open_vSwitch", ".", "ovs_version")
+    collisions = sum(limit.applies("netdev", version) for limit in (PORTLESS_NAT, PING_IDENTIFIERS))
+    until(lambda: count_collisions(translated) == collisions, "the packets of the second sender are dropped")
 
     (red_zone,) = set(
         re.findall(r"198\.51\.100\.10,.*(zone=\d+)", appctl(translated, "dpctl/dump-conntrack"))

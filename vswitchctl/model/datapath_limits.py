@@ -82,6 +82,7 @@ PING_IDENTIFIERS: Final = Limit(
     _USERSPACE,
     "drops a ping if another endpoint behind the NAT address uses its identifier for the same destination",
     "start the ping again, so that it gets another identifier",
+    fixed_in="4.0",
 )
 # This was measured with release 3.1.0, in which the expired entry blocks a new one until it is swept.
 EXPIRED_PINGS: Final = Limit(

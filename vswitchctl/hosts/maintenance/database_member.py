@@ -18,11 +18,13 @@ from vswitchctl.settings import Settings
 
 LOG = logging.getLogger(__name__)
 
-MAX_HANDOVERS: Final = 2
+MAX_HANDOVERS: Final = 4
 """A member resigns at most this often while the same other members are missing.
 
-ovsdb-server always picks the first connected member of its own list (`raft_transfer_leadership` in
-ovsdb/raft.c), so two members in maintenance could pass the leadership back and forth for ever.
+ovsdb-server 3.1.0 always picks the first connected member of its own list (`raft_transfer_leadership` in
+ovsdb/raft.c), so two members in maintenance could pass the leadership back and forth for ever. Since 3.1.5
+and 3.3.1, the choice is random. With two of five members in maintenance, the leadership then returns once in
+16 times, so that the limit is reached by chance once in 65,536 times.
 """
 
 
