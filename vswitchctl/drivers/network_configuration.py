@@ -10,10 +10,14 @@ from typing import Final
 
 import yaml
 
-NETPLAN: Final = Path("/etc/netplan")
+NETPLAN: Final = ("/lib/netplan", "/etc/netplan", "/run/netplan")
+"""A file hides those with the same name in the earlier directories (netplan-generate(8))."""
 
 CONFIGURATION: Final = (
-    *("/etc/network", "/etc/netplan", "/etc/systemd/network", "/run/systemd/network", "/etc/NetworkManager"),
+    *("/etc/network", "/run/network/interfaces.d", *NETPLAN),
+    *("/etc/systemd/network", "/run/systemd/network"),
+    *("/usr/local/lib/systemd/network", "/usr/lib/systemd/network"),
+    *("/etc/NetworkManager", "/usr/lib/NetworkManager/system-connections"),
     *("/etc/sysconfig/network", "/etc/sysconfig/network-scripts", "/etc/dhcpcd.conf", "/etc/rc.local"),
 )
 """The files and directories in which the script `host-network` looks for the name of a port."""
@@ -33,9 +37,12 @@ def is_configured(port: str, paths: Iterable[str] = CONFIGURATION) -> bool:
     return False
 
 
-def find_misnaming_file(port: str, directory: Path = NETPLAN) -> Path | None:
+def find_misnaming_file(port: str, directories: Iterable[str] = NETPLAN) -> Path | None:
     """Return a file of netplan that gives the port's name or its settings to the physical NIC."""
-    for file in sorted(directory.glob("*.yaml")):
+    files: dict[str, Path] = {}
+    for directory in directories:
+        files |= {file.name: file for file in Path(directory).glob("*.yaml")}
+    for _, file in sorted(files.items()):
         for name, settings in _read_ethernets(file):
             match = settings.get("match")
             is_physical = isinstance(match, dict) and not _PHYSICAL_KEYS.isdisjoint(match)

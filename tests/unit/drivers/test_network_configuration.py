@@ -26,7 +26,17 @@ MATCH = 'match: {macaddress: "02:aa:00:00:00:10"}'
 def test_netplan_must_not_take_the_port_for_the_nic(tmp_path, ethernets, is_wrong):
     file = tmp_path / "50-cloud-init.yaml"
     file.write_text(f"network:\n  version: 2\n  ethernets: {ethernets}\n")
-    assert find_misnaming_file("eth0-host", tmp_path) == (file if is_wrong else None)
+    assert find_misnaming_file("eth0-host", [str(tmp_path)]) == (file if is_wrong else None)
+
+
+def test_a_file_of_netplan_counts_unless_a_later_directory_hides_it(tmp_path):
+    lib, run = tmp_path / "lib", tmp_path / "run"
+    lib.mkdir()
+    run.mkdir()
+    (lib / "a.yaml").write_text(f"network: {{ethernets: {{eth0-host: {{{MATCH}}}}}}}")
+    assert find_misnaming_file("eth0-host", [str(lib), str(run)]) == lib / "a.yaml"
+    (run / "a.yaml").write_text("network: {}")
+    assert find_misnaming_file("eth0-host", [str(lib), str(run)]) is None
 
 
 def test_only_a_whole_name_outside_comments_counts(tmp_path):
