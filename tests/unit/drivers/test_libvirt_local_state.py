@@ -27,6 +27,11 @@ def there(*secrets: str) -> Any:
         ("", "<os firmware='efi'/>", "nvram", "db_VARS.fd"),
         ("", "<os><loader type='pflash'/><nvram>/n/db.fd</nvram></os>", "nvram", "/n/db.fd"),
         ("", "<os><nvram type='file'><source file='/n/db.fd'/></nvram></os>", "nvram", "/n/db.fd"),
+        ("", "<os firmware='efi'><varstore path='/v/db.json'/></os>", "nvram", "variables in /v/db.json"),
+        ("", "<os><loader type='rom' stateless='yes'/><varstore/></os>", "nvram", "varstore/db.json"),
+        ("", "<os><later><source file='/l/db'/></later></os>", "nvram", "/l/db of the element <later>"),
+        ("<pstore backend='acpi-erst'><path>/erst</path></pstore>", "", "disks", "/erst"),
+        ("<disk><source><dataStore><source dev='/raw'/></dataStore></source></disk>", "", "disks", "/raw"),
         (f"<disk><source file='{HERE}/a'/><target dev='vda'/></disk>", "", "disks", f"disk vda ({HERE}/a)"),
         ("<disk device='cdrom'><source file='/a.iso'/><target dev='sda'/></disk>", "", "disks", "cdrom sda"),
         ("<disk type='block'><source dev='/dev/vg/a'/></disk>", "", "disks", "/dev/vg/a"),
@@ -68,6 +73,13 @@ def test_each_is_refused_until_it_is_accepted(devices: str, system: str, kind: A
 )
 def test_what_its_new_host_has_too_is_no_loss(devices: str) -> None:
     assert find_local_items(domain(devices), there("s-1")) == ()
+
+
+def test_the_files_that_a_guest_only_boots_from_are_no_loss() -> None:
+    system = (
+        "<os><loader type='rom'>/bios</loader><kernel>/k</kernel><initrd>/i</initrd><boot dev='hd'/></os>"
+    )
+    assert find_local_items(domain("", system), there()) == ()
 
 
 def test_what_has_to_end_first_is_refused_whatever_is_accepted() -> None:

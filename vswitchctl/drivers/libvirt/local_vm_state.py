@@ -24,6 +24,13 @@ SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi",
 # The directories in which the system libvirt stores TPM state and UEFI variables by default.
 TPM_STATE: Final = "/var/lib/libvirt/swtpm"
 NVRAM: Final = "/var/lib/libvirt/qemu/nvram"
+VARSTORE: Final = "/var/lib/libvirt/qemu/varstore"
+
+_KNOWN_IN_OS: Final = frozenset(
+    {"nvram", "varstore", "loader", "kernel", "initrd", "cmdline", "dtb", "shim", "acpi", "init", "initarg"}
+    | {"initdir", "initenv"}
+)
+"""These children of <os> may name a path. All but the first two are never written by the guest."""
 
 REMEDIES: Final[Mapping[Belonging, str]] = {
     "tpm": "start the VM first, because libvirt transfers the TPM state only for a running VM",
@@ -74,7 +81,7 @@ def find_local_items(domain: Any, destination: Callable[[], Any]) -> tuple[Local
         )
     root = xml.read(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     pools = Pools(domain.connect())
-    items += [*_tpms(root, domain.UUIDString()), *_nvram(root, domain.name())]
+    items += [*_tpms(root, domain.UUIDString()), *_nvram(root, domain.name()), *_unknown_firmware_files(root)]
     items += [*_disks(root, pools), *_devices(root)]
     secrets = sorted({item.get("uuid") or item.get("usage") or "?" for item in root.iter("secret")})
     items += [
@@ -138,6 +145,10 @@ def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
 
     If the XML specifies no file, the function assumes libvirt's default path.
     """
+    varstore = root.find("./os/varstore")  # Since libvirt 12.1.
+    if varstore is not None:
+        yield from _variables_in(varstore.get("path") or f"{VARSTORE}/{name}.json")
+        return
     system = root.find("./os")
     loader = root.find("./os/loader")
     nvram = root.find("./os/nvram")
@@ -149,9 +160,23 @@ def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
         return
     if nvram is not None and nvram.get("type") == "network":
         return
-    path = _nvram_path(nvram) or f"{NVRAM}/{name}_VARS.fd"
+    yield from _variables_in(_nvram_path(nvram) or f"{NVRAM}/{name}_VARS.fd")
+
+
+def _variables_in(path: str) -> Iterator[LocalItem]:
     if not is_shared(path):
         yield LocalItem("nvram", f"the UEFI variables in {path}")
+
+
+def _unknown_firmware_files(root: ET.Element) -> Iterator[LocalItem]:
+    """Yield the local files in those children of <os> that a later libvirt adds, as they may hold state."""
+    for child in root.findall("./os/*"):
+        if child.tag in _KNOWN_IN_OS:
+            continue
+        for element in child.iter():
+            for text in (element.get("path", ""), element.get("file", ""), (element.text or "").strip()):
+                if text.startswith("/") and not is_shared(text):
+                    yield LocalItem("nvram", f"the file {text} of the element <{child.tag}>")
 
 
 def _nvram_path(nvram: ET.Element | None) -> str:
@@ -189,7 +214,8 @@ def _disks(root: ET.Element, pools: Pools) -> Iterator[LocalItem]:
         target = disk.find("target")
         target_name = "?" if target is None else target.get("dev", "?")
         name = f"{disk.get('device', 'disk')} {target_name}"
-        for source in (*disk.findall("./source"), *disk.findall(".//backingStore/source")):
+        stores = (*disk.findall(".//backingStore/source"), *disk.findall(".//dataStore/source"))
+        for source in (*disk.findall("./source"), *stores):
             if source.get("startupPolicy") != "optional":
                 yield from (
                     LocalItem("disks", f"{name} ({disk_path})")
@@ -202,6 +228,9 @@ def _disks(root: ET.Element, pools: Pools) -> Iterator[LocalItem]:
     for path in root.findall("./devices/memory/source/path"):
         if path.text and not is_shared(path.text):
             yield LocalItem("disks", f"persistent memory {path.text}")
+    for path in root.findall("./devices/pstore/path"):
+        if path.text and not is_shared(path.text):
+            yield LocalItem("disks", f"the guest's error records in {path.text}")
 
 
 def _describe_local_source(source: ET.Element, pools: Pools) -> Iterator[str]:
