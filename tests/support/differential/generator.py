@@ -82,6 +82,13 @@ class Generator(Draft):
         for _ in range(_RANDOM_FIRST_EDITS):
             self.edit()
 
+    def name_network(self, shared: str) -> str:
+        """Return the name of a network. A subclass can tell it from the other objects with that name."""
+        return shared
+
+    def name_node(self, shared: str) -> str:
+        return shared
+
     def change(self) -> str:
         """Make one to three edits that together change the document, and return their names."""
         remove_names(self.document)
@@ -142,16 +149,20 @@ class Generator(Draft):
         outer = random.choice((WANS[0], WANS[0], WANS[1], THROUGH_HOST, THROUGH_HOST, THROUGH_HOST))
         tenant = f"t{number}"
         router: Document = {"tenant": tenant, "networks": [], "routes": [], "floating": {}, "forwards": []}
-        self.document["routers"][f"r{number}"] = router
+        self.document["routers"][tenant] = router
+        # The network and the first endpoint have the names of other tenants and of their routers.
+        network = self.name_network(f"t{number % 3 + 1}")
+        endpoint = self.name_node(f"t{(number + 1) % 3 + 1}")
         # Some tenants use the subnet of the first.
         subnets = [f"10.{random.choice((1, number, number, number))}.0.0/24"]
         if random.random() < 0.4:
             is_unique_local = outer is THROUGH_HOST and random.random() < 0.4
             subnets.append(f"{'fd00' if is_unique_local else outer.ipv6}:{number}::0/64")
-        self.add_routed_network(router, f"net{number}", tenant, subnets)
-        for host in (11, 12):
-            self.add_endpoint(f"net{number}-{host}", f"net{number}", host, random.choice(bridges))
+        self.add_routed_network(router, network, tenant, subnets)
+        for name, host in ((endpoint, 11), (f"net{number}-12", 12)):
+            self.add_endpoint(name, network, host, random.choice(bridges))
         if random.random() < 0.3:
-            self.add_routed_network(router, f"back{number}", tenant, [f"10.{number}.1.0/24"])
-            self.add_endpoint(f"back{number}-11", f"back{number}", 11, random.choice(bridges))
+            back = self.name_network("guest") if number == 1 else f"back{number}"
+            self.add_routed_network(router, back, tenant, [f"10.{number}.1.0/24"])
+            self.add_endpoint(f"back{number}-11", back, 11, random.choice(bridges))
         self.lead_out(number, router, outer)

@@ -16,7 +16,8 @@ EMULATIONS = (
     {"rate": "10mbit"},
     {"rate": "1.5gbit", "delay": "5ms", "jitter": "250us", "loss": "0.5%", "queue": 20},
 )
-TENANTS = ("red", "blue", "green")
+COLOURS = ("red", "blue", "green")
+"""Tenants, networks, routers and nodes are named by a colour and a number, and so often share a name."""
 SUBNETS = ("10.1.0.0/24", "10.2.0.0/24", "fd00:1::/64", "192.168.7.0/24")
 """Each tenant takes from the same list, so tenants overlap and one tenant's networks do not."""
 
@@ -131,7 +132,8 @@ def _overlay(draft: _Draft, bridges: list[str], places: dict[str, str]) -> None:
 
 def _networks(draft: _Draft) -> None:
     tags = draft.draw(st.lists(st.integers(1, 4094), min_size=12, max_size=12, unique=True))
-    for tenant in TENANTS[: draft.draw(st.integers(1, len(TENANTS)))]:
+    for index in range(draft.draw(st.integers(1, len(COLOURS)))):
+        tenant = f"{COLOURS[index]}0"
         draft.data["tenants"][tenant] = {}
         draft.maybe(draft.data["tenants"][tenant], "description", TEXT)
         for number in range(draft.draw(st.integers(1, 2))):
@@ -141,7 +143,7 @@ def _networks(draft: _Draft) -> None:
             }
             draft.maybe(network, "vlan", st.just(tags.pop()))
             draft.maybe(network, "mtu", st.integers(1280, 1600))
-            draft.data["networks"][f"{tenant}-{number}"] = network
+            draft.data["networks"][f"{COLOURS[index - 1]}{number}"] = network
 
 
 def _bridges(draft: _Draft, most: int) -> list[str]:
@@ -205,7 +207,7 @@ def _endpoints(draft: _Draft, count: int) -> None:
         tenant = draft.data["networks"][network]["tenant"]
         own = namespaces.setdefault(tenant, [])
         if not own or draft.draw(st.integers(0, 3)):
-            own.append(f"{tenant}{number}")
+            own.append(f"{COLOURS[number % len(COLOURS)]}{number // len(COLOURS)}")
             draft.data["nodes"][own[-1]] = {"kind": "namespace", "tenant": tenant, "interfaces": {}}
             kind = draft.draw(st.sampled_from(["namespace", "namespace", "tun", "vm"]))
             if kind == "vm":
@@ -352,7 +354,7 @@ def _routers(draft: _Draft) -> None:
         routes = _routes(draft, members)
         if routes:
             router["routes"] = routes
-        draft.data.setdefault("routers", {})[f"r-{first}"] = router
+        draft.data.setdefault("routers", {})[first] = router
     for node in draft.data["nodes"].values():
         if node["kind"] == "namespace":
             draft.maybe(node, "default_route", st.booleans())
