@@ -243,6 +243,8 @@ def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tm
     assert names(third) == ["later"], "what was replaced is in a copy, too"
     with pytest.raises(UserError, match="is not a backup of the intent database"):
         Restore(third.settings, first.file)
+    with pytest.raises(UserError, match="does not exist"):
+        Restore(third.settings, before.with_name("missing"))
 
 
 def test_a_running_cluster_gets_the_schema_of_this_version(three: list[Host], tmp_path: Path) -> None:

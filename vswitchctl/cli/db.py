@@ -213,7 +213,7 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
         if view.members:
             print_table(COLUMNS, (_member_row(member) for member in view.members))
         listening = find_listening_servers(member.address for member in view.members if not member.reachable)
-        for fault in faults(view, listening):
+        for fault in faults(view, listening, context.settings(ctx).has_joined_cluster):
             print_fault = error_line if fault.severity is Health.DOWN else warning_line
             print_fault(fault.text)
         is_standalone = view.kind == "file"

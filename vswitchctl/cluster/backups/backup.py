@@ -112,6 +112,8 @@ class DatabaseMaintenance:
 
         Raises UserError if the file is not a backup, or if its schema is newer than `schema`.
         """
+        if not path.exists():
+            raise UserError(f"the file {path} does not exist", "check the path of the backup")
         if not path.is_file() or is_clustered(path):
             raise UserError(
                 f"the file {path} is not a backup of the intent database",

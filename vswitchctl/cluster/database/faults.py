@@ -70,11 +70,14 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
         )
 
 
-def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fault]:
+def faults(
+    cluster: ClusterView, listening: Collection[str] = (), has_joined: bool = False
+) -> Iterator[Fault]:
     """Yield all faults of the database cluster.
 
     A cluster of exactly two servers gets a warning, because it loses its quorum if either server fails.
-    `listening` lists the unreachable members whose port accepts connections from this host.
+    `listening` lists the unreachable members whose port accepts connections from this host. `has_joined` is
+    true if the `cluster` commands manage the members.
     """
     yield from find_local_faults(cluster)
     if not cluster.writable:
@@ -105,6 +108,9 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
             if spare
             else "The database will refuse writes if one more member fails"
         )
+        removal = (
+            "vswitchctl cluster remove HOST" if has_joined else f"vswitchctl db leave --member {missing[0]}"
+        )
         yield Fault(
             Health.DEGRADED,
             (
@@ -114,8 +120,7 @@ def faults(cluster: ClusterView, listening: Collection[str] = ()) -> Iterator[Fa
             (
                 "run 'vswitchctl cluster status' to see whether a port of this host or of the other host is "
                 "closed. To start a stopped database server, run 'sudo vswitchctl up' on its host. If the "
-                "host is permanently lost, run: "
-                f"vswitchctl db leave --member {missing[0]}"
+                f"host is permanently lost, run: {removal}"
             ),
             code=MEMBER_UNREACHABLE,
             members=tuple(missing),

@@ -19,6 +19,7 @@ def with_address_facts(database: DatabaseFacts, settings: Settings) -> DatabaseF
         database,
         listening=find_listening_servers(member.address for member in members if not member.reachable),
         lost_address=_first_absent(own_addresses) if settings.has_joined_cluster else "",
+        has_joined=settings.has_joined_cluster,
     )
 
 

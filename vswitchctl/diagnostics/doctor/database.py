@@ -46,7 +46,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
 def _check_readable_database(database: DatabaseFacts) -> Iterator[Fault]:
     """Report the faults of the cluster. Check the schema too, unless the cluster has an error."""
     cluster = database.cluster
-    all_faults = () if cluster is None else tuple(faults(cluster, database.listening))
+    all_faults = () if cluster is None else tuple(faults(cluster, database.listening, database.has_joined))
     shown_faults = all_faults
     if cluster and database.lost_address:
         # This host no longer has its cluster address, so the other members would wrongly appear faulty.

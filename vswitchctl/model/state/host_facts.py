@@ -93,6 +93,7 @@ class DatabaseFacts:
     - `wanted` is the schema version that vswitchctl expects.
     - `listening` lists the members that Raft cannot reach, although their port accepts connections.
     - `lost_address` is this host's address in its cluster if the host no longer has that address.
+    - `has_joined` is true if the `cluster` commands manage this host.
     """
 
     remote: str = ""
@@ -103,6 +104,7 @@ class DatabaseFacts:
     remedy: str = ""
     listening: tuple[str, ...] = ()
     lost_address: str = ""
+    has_joined: bool = False
 
 
 @dataclass(frozen=True, slots=True)
