@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 MAX_ITEMS: Final = 5
 MAX_NARROW: Final = 2
+_ALL_PORTS: Final = (0, 65535)
 
 
 def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
@@ -38,7 +39,7 @@ def _is_to_lan(change: TrafficChange) -> bool:
 
 
 def summary_text(changes: Sequence[TrafficChange]) -> str:
-    """Return an upper bound of the changes, such as 'up to tcp 22; tcp 80: network web → network db'.
+    """Return an upper bound of the changes, such as 'up to tcp 22,80: network web → network db'.
 
     If only some sources have all traffic, the others are named apart, because they may be other tenants.
     """
@@ -52,11 +53,11 @@ def summary_text(changes: Sequence[TrafficChange]) -> str:
 
 def _upper_bound(changes: Sequence[TrafficChange]) -> str:
     """Everything that opens to the outside is listed, however long the text gets."""
-    kinds = [_name_traffic(change) for change in changes]
+    is_opening = changes[0].gained and changes[0].networks[0] == "outside"
+    kinds = list(map(_name_traffic, changes)) if is_opening else _merge_kinds(changes)
     if any(change.all_traffic for change in changes):
         kinds = ["all traffic"]
     sources = _join(_name_sources(changes), ", ")
-    is_opening = changes[0].gained and changes[0].networks[0] == "outside"
     traffic = "; ".join(dict.fromkeys(kinds)) if is_opening else _join(kinds, "; ")
     return f"up to {traffic}: {sources} → {name_destination(changes[0])}{_name_limit(changes)}"
 
@@ -78,7 +79,7 @@ def describe_narrow_loss(changes: Sequence[TrafficChange]) -> str:
     if not 0 < len(limits) <= MAX_NARROW:
         return ""
     is_any = any(change.all_traffic for change in changes)
-    traffic = "traffic" if is_any else _join(map(_name_traffic, changes), "; ")
+    traffic = "traffic" if is_any else _join(_merge_kinds(changes), "; ")
     return f"only {traffic} from or to {'; '.join(limits)}"
 
 
@@ -100,6 +101,32 @@ def _shared_limits(changes: Sequence[TrafficChange]) -> list[str]:
         else:
             return []
     return list(dict.fromkeys(shared))
+
+
+def _merge_kinds(changes: Sequence[TrafficChange]) -> list[str]:
+    """Name the traffic of the changes, with one item for all plain ports of both IP versions."""
+    plain = [change for change in changes if change.ports and not change.inside_port]
+    if len({change.traffic for change in plain}) < 2:
+        return list(map(_name_traffic, changes))
+    ports = sorted(chain.from_iterable(change.ports for change in plain), key=lambda port: port[1:])
+    items = []
+    for protocol, own in group_by(ports, lambda port: port[1]).items():
+        ranges = _merge_ranges((first, last) for _, _, first, last in own)
+        texts = (str(first) if first == last else f"{first}-{last}" for first, last in ranges)
+        items.append(protocol if ranges == [_ALL_PORTS] else f"{protocol} {_join(texts, ',')}")
+    suffix = " (IPv6)" if all(version == 6 for version, _, _, _ in ports) else ""
+    others = (change for change in changes if not change.ports or change.inside_port)
+    return [", ".join(items) + suffix, *map(_name_traffic, others)]
+
+
+def _merge_ranges(ascending: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    merged: list[tuple[int, int]] = []
+    for first, last in ascending:
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = merged[-1][0], max(merged[-1][1], last)
+        else:
+            merged.append((first, last))
+    return merged
 
 
 def _name_traffic(change: TrafficChange) -> str:

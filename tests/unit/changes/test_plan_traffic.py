@@ -379,6 +379,33 @@ def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
     assert last.startswith("This is a summary of 29 lines; --impact gives details")
 
 
+def test_a_summary_names_each_port_of_a_dual_stack_network_once() -> None:
+    text = dedent("""
+    name: dual
+    networks: {n: {subnets: [10.1.0.0/24, "fd00:1::/64"]}}
+    nodes:
+      br: {kind: bridge}
+      a: {kind: namespace, bridge: br, interfaces: {e: {network: n, ip: [10.1.0.1/24, "fd00:1::1/64"]}}}
+      b: {kind: namespace, bridge: br, interfaces: {e: {network: n, ip: [10.1.0.2/24, "fd00:1::2/64"]}}}
+      c:
+        kind: namespace
+        bridge: br
+        interfaces: {e: {network: n, ip: [10.1.0.3/24, "fd00:1::3/64"], acls: c}}
+    acls:
+      c:
+        - {direction: in, action: allow, protocol: tcp, ports: 22}
+    """)
+    rules = """\
+    - {direction: in, action: allow, protocol: udp, ports: 7002, from: {interface: "a:e"}}
+    - {direction: in, action: allow, protocol: udp, ports: [5400-5499, 7002], from: 10.1.0.2/32}
+    - {direction: in, action: allow, protocol: tcp, ports: 5400-5499, from: "fd00:1::2/128"}
+"""
+    changes = declared_plan(stored(text + rules), stored(text)).traffic
+    plain = [change for change in changes if change.ports]
+    assert len({change.traffic for change in plain}) > 1
+    assert summary_text(plain).startswith("up to tcp 5400-5499, udp 5400-5499,7002: network n → network n")
+
+
 def test_a_summary_does_not_suggest_that_another_tenant_gains_all_traffic() -> None:
     text = """
     name: two

@@ -10,7 +10,7 @@ from vswitchctl.changes.traffic.difference import Difference
 from vswitchctl.changes.traffic.dns_names import NameDifference
 from vswitchctl.changes.traffic.groups import AddressKind, Group
 from vswitchctl.changes.traffic.reach import Path, Side
-from vswitchctl.changes.traffic.words import describe_addresses, describe_services, is_all_traffic
+from vswitchctl.changes.traffic.words import describe_addresses, describe_services, is_all_traffic, list_ports
 from vswitchctl.model.views.plan import OUTSIDE, TrafficChange
 from vswitchctl.reachability.addresses import (
     EVERY_ADDRESS,
@@ -28,6 +28,8 @@ from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
 
 MAX_INVOLVED: Final = 5
+
+_MERGED_FIELDS: Final = {"source", "to", "pairs", "involved", "ports"}
 
 _KIND_WORDS: Final = {
     AddressKind.PRIMARY: "",
@@ -182,6 +184,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
     change = TrafficChange(
         gained=subject.gained,
         traffic=_describe_traffic(services, path, sender, receiver),
+        ports=list_ports(services) if path.kind is AddressKind.PRIMARY else (),
         source=_name(sender, pair[0]),
         to=_name(receiver, pair[1]),
         pairs=count_pairs(senders, receivers),
@@ -275,11 +278,14 @@ def _merge(lines: Iterable[Line]) -> Iterable[Line]:
         # A line about a DNS name has only one station, its sender.
         names = zip(line.stations, (line.change.source, line.change.to), strict=False)
         uplinks = tuple(name for station, name in names if station.port.is_uplink)
-        key = (*line.change.model_dump(exclude={"source", "to", "pairs", "involved"}).values(), uplinks)
+        key = (*line.change.model_dump(exclude=_MERGED_FIELDS).values(), uplinks)
         first = merged.setdefault(key, line)
         are_few = first.change.involved and line.change.involved
         involved = _if_few(first.change.involved + line.change.involved) if are_few else ()
-        first.change = first.change.model_copy(update={"involved": involved})
+        ports = tuple(sorted({*first.change.ports, *line.change.ports}))  # The IP versions can differ.
+        if not first.change.ports or not line.change.ports:
+            ports = ()
+        first.change = first.change.model_copy(update={"involved": involved, "ports": ports})
         if first.is_future != line.is_future:
             first.change = first.change.model_copy(update={"later_vms": True})
         elif first is not line:

@@ -94,12 +94,33 @@ def _list_whole(some: Ranges, version: int) -> list[ServiceWords]:
     return [_ALL_TRAFFIC._replace(excepted=", ".join(missing))]
 
 
-def _list_protocols(some: Ranges, version: int) -> list[str]:
-    items = ["icmp"] if some & PINGS else []
-    # Port security decides about the port of DHCP clients, which would leave a gap in most ranges.
+def list_ports(some: Ranges) -> tuple[tuple[int, str, int, int], ...]:
+    """Return the IP version, the protocol and the ends of each port range, or () if that is not all."""
+    ports = []
+    for version in VERSIONS:
+        whole = _with_dhcp_port((some - NON_IP) & OF_VERSION[version] & WHOLE, version)
+        own = [(version, "icmp", 0, PORT_MAX)] if whole & PINGS else []
+        for name, protocol in _WITH_PORTS.items():
+            for start, stop in (whole & protocol).pairs():
+                own.append((version, name, Packet.of(start).port, Packet.of(stop - 1).port))
+        protocols = {name for _, name, _, _ in own}
+        if whole & _OTHER_PROTOCOLS or len(protocols) != len(list_services(some, version)):
+            return ()
+        ports += own
+    return tuple(ports)
+
+
+def _with_dhcp_port(some: Ranges, version: int) -> Ranges:
+    """Port security decides about the port of DHCP clients, which would leave a gap in most ranges."""
     for port, stop in (DHCP_REPLIES & OF_VERSION[version] & WHOLE).pairs():
         if port - 1 in some and stop in some:
             some |= Ranges.one(port)
+    return some
+
+
+def _list_protocols(some: Ranges, version: int) -> list[str]:
+    items = ["icmp"] if some & PINGS else []
+    some = _with_dhcp_port(some, version)
     for name, protocol in _WITH_PORTS.items():
         own = some & protocol
         if own:

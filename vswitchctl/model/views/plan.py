@@ -149,6 +149,13 @@ class TrafficChange(ChangedPairs):
             "The protocols and ports of the traffic, such as 'tcp 80,443' or 'all traffic except udp 53'."
         )
     )
+    ports: tuple[tuple[int, str, int, int], ...] = Field(
+        (),
+        description=(
+            "The IP version, the protocol, and the first and last port of each range in `traffic`. Empty if "
+            "the traffic is more than unicast pings and ports. The protocol 'icmp' has all ports."
+        ),
+    )
 
 
 class NameUse(View):
