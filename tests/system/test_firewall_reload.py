@@ -44,6 +44,7 @@ def firewall_warnings(stack):
     return [one["message"] for one in details if one["code"] == "firewall"]
 
 
+@pytest.mark.soak_on_kernel
 def test_no_reload_ends_a_connection_whatever_the_daemon_does(stack, tmp_path):
     file = tmp_path / "t.yaml"
     file.write_text(TOPOLOGY)
