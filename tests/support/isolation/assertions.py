@@ -266,7 +266,18 @@ class RandomAssertions:
             port,
             own_tags(sender),
         )
+        if receiver.network.router and sender.network is not receiver.network:
+            _, target, _ = example.arrives_as or (0, example.destination, 0)
+            self._claim(receiver, ip_address(address_text(target)))
         self.experiment.deliver((sender, packet, {station_place(receiver)}))
+
+    def _claim(self, station: Station, address: Address) -> None:
+        """Let a station stand in for the undeclared machine of an example, by asking for its gateway."""
+        for subnet, gateway in zip(station.network.subnets, station.network.gateways, strict=True):
+            if address in subnet and address not in station.addresses:
+                protocol = "arp" if address.version == 4 else "neighbour solicitation"
+                request = Packet(station.mac, BROADCAST, protocol, address, gateway, None, own_tags(station))
+                self.experiment.send(station, request)
 
     def _has_affinity(self, receiver: Station, address: Address, port: int) -> bool:
         """Check for a port forward that may send every connection of a client to another target."""
