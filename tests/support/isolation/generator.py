@@ -22,6 +22,8 @@ from tests.support.isolation.model import (
 
 TOPOLOGY_NAME = "isolation"
 SITE_ROUTER = "isp"
+SHARED_NAMES = {"red": "blue", "blue": "red"}
+"""A tenant's first network and its first station have the name of another tenant and of its router."""
 
 
 def underlay_hosts(names: Sequence[str]) -> dict[str, Any]:
@@ -120,7 +122,8 @@ class Generator:
 
     def add_network(self, tenant: str, number: int) -> Network:
         subnets = [f"10.{number}.0.0/24", *([f"fd00:{number}::/64"] if self.chance(0.75) else [])]
-        network = self.declare_network(f"{tenant}{number}", tenant, subnets)
+        name = SHARED_NAMES[tenant] if tenant in SHARED_NAMES and number == 1 else f"{tenant}{number}"
+        network = self.declare_network(name, tenant, subnets)
         if self.chance(0.5):
             network.has_dhcp = True
             # Without resolvers, the DNS service sends no query out of the test's namespaces.
@@ -154,7 +157,8 @@ class Generator:
 
     def add_station(self, network: Network, kind: Any, bridge: str, **fields: Any) -> Station:
         number = 11 + len(self.example.members(network))
-        fields = {"namespace": f"{network.name}-{number}", "addresses": network.addresses(number), **fields}
+        name = network.name if network.name in SHARED_NAMES and number == 11 else f"{network.name}-{number}"
+        fields = {"namespace": name, "addresses": network.addresses(number), **fields}
         station = Station(network=network, kind=kind, host=self.bridge_hosts[bridge], bridge=bridge, **fields)
         self.example.stations.append(station)
         return station

@@ -99,7 +99,7 @@ class _MonitoredGenerator(Generator):
         forward["to"] = [interface_name(first.target), interface_name(second)]
         forward["check"] = self.random.choice(("tcp", "/healthz"))
         # A separate generator keeps the other choices of the selected seeds as they are.
-        forward["affinity"] = Random(repr(forward)).choice(("none", "client"))
+        forward["affinity"] = Random(f"affinity {self.example.seed}").choice(("none", "client"))
 
     def ensure_sender(self, candidates: Sequence[Station]) -> None:
         """Let one of the candidates misbehave, unless one of them already does."""
