@@ -10,7 +10,7 @@ import { baseName } from "./files";
 const MAX_ENTRIES = 200;
 const ACTION_TONES = { add: "ok", change: "warn", remove: "bad" } as const;
 
-type Traffic = Schemas["TrafficChange"];
+type Traffic = Omit<Schemas["TrafficChange"], "ports">;
 
 export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   const { declared, impact, interruptions } = plan;
