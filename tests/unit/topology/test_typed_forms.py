@@ -66,6 +66,8 @@ def test_a_value_that_a_comma_splits_is_shown_in_a_form_that_works(place: str, t
     [
         ("NETWORK", "vlan: 10,20", "takes only one value"),
         ("RULE", 'ports: "22,80"', "[22, 80]"),
+        ("RULE", "ports: {22, 80}", "write [22, 80]"),
+        ("NETWORK", "gateway: {10.1.0.1, 10.1.0.2}", "write [10.1.0.1, 10.1.0.2]"),
         ("DHCP", "resolvers: [dns.example]", "the server's IP address"),
         ("NIC", "allowed: [10.1.0.100]", "allowed: [{ip: 10.1.0.100}]"),
         ("DHCP", "routes: [10.9.0.0/16]", "with keys such as to, via"),

@@ -48,11 +48,24 @@ def explain_validation_error(details: ErrorDetails) -> ErrorExplanation:
 
     The third value lists any nested keys that locate the error more precisely.
     """
+    if _is_list_in_braces(details):
+        items = ", ".join(shown(str(item), quoted=False) for item in details["input"])
+        return "braces make a mapping, but this key takes a list", f"write [{items}]", ()
     explain = _EXPLAINERS.get(details["type"])
     if explain:
         return explain(details)
     message = details["msg"]
     return message[:1].lower() + message[1:], "", ()
+
+
+def _is_list_in_braces(details: ErrorDetails) -> bool:
+    """Check for a value such as {22, 80}, which YAML reads as keys without values."""
+    value = details["input"]
+    if not isinstance(value, Mapping) or len(value) < 2 or any(item is not None for item in value.values()):
+        return False
+    loc = details["loc"]
+    key = loc[:-1] if loc and isinstance(loc[-1], int) else loc
+    return any(tuple in declared.containers and not declared.models for declared in declarations_at(key).keys)
 
 
 def _explain_unknown_key(details: ErrorDetails) -> ErrorExplanation:
