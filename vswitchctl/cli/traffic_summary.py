@@ -20,7 +20,12 @@ _ALL_PORTS: Final = (0, 65535)
 def group_by_destination(changes: Iterable[TrafficChange]) -> list[list[TrafficChange]]:
     """Group the changes. Losses that concern only some addresses have groups of their own, at the end."""
     groups = group_by(changes, lambda change: (name_destination(change), bool(_limits(change))))
-    return sorted(groups.values(), key=lambda group: bool(_limits(group[0])))
+    return sorted(groups.values(), key=lambda group: _is_minor(group[0]))
+
+
+def _is_minor(change: TrafficChange) -> bool:
+    """Check whether a loss concerns only some addresses. Between two LANs, these are a whole subnet."""
+    return bool(_limits(change)) and set(change.networks) != {"outside"}
 
 
 def _limits(change: TrafficChange) -> list[str]:

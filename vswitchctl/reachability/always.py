@@ -111,6 +111,10 @@ def _up_to_controller(station: Station) -> Outcome:
 
 def _without_common_version(pair: tuple[Station, Station]) -> Outcome:
     sending, receiving = pair
+    for station in pair:
+        if not station.port.has_address and not station.port.is_uplink:
+            cause = Cause(f"the file does not say which addresses {station.name} has", station.entity)
+            return Outcome("undecided", "its traffic is unknown", (cause,), "give that interface an 'ip'")
     cause = Cause("they have no addresses of a common IP version for this traffic", receiving.entity)
     summary = f"{sending.name} cannot reach {receiving.name}"
     return Outcome("broken", summary, (cause,), "give both an address, or change the assertion")

@@ -92,7 +92,7 @@ def selects_nothing(key: str) -> Outcome:
 
 NO_PAIR = Outcome(
     "undecided",
-    "'from' and 'to' select only one node, or only the outside, so the traffic passes no switch",
+    "'from' and 'to' select only one node, or only systems that the file does not declare",
     remedy="correct 'from' or 'to', or remove the assertion",
 )
 

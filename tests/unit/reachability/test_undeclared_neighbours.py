@@ -95,3 +95,16 @@ def test_a_plan_names_the_traffic_between_lans_that_an_acl_ends() -> None:
     pairs = {(line.source, line.to) for line in declared_plan(old, new).traffic if not line.gained}
     lans = ("the LAN of network shop", "the LAN of network office")
     assert {lans, lans[::-1]} <= pairs
+
+
+def test_always_is_undecided_for_an_interface_that_chooses_its_address() -> None:
+    assert decide(WITHOUT_ADDRESS, "always", '{interface: "other:eth0"}') == "undecided"
+
+
+def test_a_plan_begins_with_the_lan_that_loses_the_outside_through_a_narrow_rule() -> None:
+    narrow = "[{direction: out, action: deny, protocol: tcp, ports: 25}, {direction: out, action: allow}]"
+    text = f"{TWO_LANS}  mail: {narrow}\n"
+    old, new = (stored(text.replace("POLICY", f"acls: {acls}")) for acls in ("[]", "mail"))
+    losses = [line for line in declared_plan(old, new).traffic if not line.gained]
+    first_narrow = next(number for number, line in enumerate(losses) if line.ports)
+    assert ("the LAN of network office", "outside") in {(one.source, one.to) for one in losses[:first_narrow]}

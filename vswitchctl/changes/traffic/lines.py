@@ -89,11 +89,17 @@ def count_line_steps(found: Difference) -> int:
     return 10 + (senders.size + receivers.size) // 32
 
 
-def _rank(line: Line) -> tuple[bool, bool, bool, bool, int]:
-    """Sort openings from the outside first, and then losses, certain lines, outside sources and big lines."""
+def _rank(line: Line) -> tuple[int, ...]:
+    """Sort openings from the outside first, and then losses, beginning with those between two LANs.
+
+    Among equals, certain lines, outside sources and big lines come first.
+    """
     change = line.change
     is_opening = change.gained and change.networks[0] == OUTSIDE
-    return not is_opening, change.gained, not change.certain, change.source != OUTSIDE, -change.pairs
+    # Such a loss is a side effect of an ACL, which the file does not suggest.
+    is_between_lans = all(station.port.is_uplink for station in line.stations)
+    kind = not is_opening, change.gained, change.gained or not is_between_lans
+    return *kind, not change.certain, change.source != OUTSIDE, -change.pairs
 
 
 def _describe(differences: Iterable[Difference]) -> Iterator[Line]:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Literal
 from vswitchctl.cli.common.output import warn_of_missing_hosts, warning_line
 from vswitchctl.cli.show.leases import LeasedAddress, read_addresses
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.objects import InterfaceView
 
@@ -66,7 +65,8 @@ def _list_learned(site: Site, declared: Sequence[LeasedAddress]) -> Iterator[Lea
     seen = {(row.topology, row.network, row.address) for row in declared}
     macs = _read_macs(site) if gateways else ()
     # Every bridge knows the machine, but only the last one knows the port that leads to it.
-    for view in sorted(macs, key=lambda view: (view.kind != "declared", Section.LINKS.has(view.entity))):
+    bridges = {view.bridge for view in macs}
+    for view in sorted(macs, key=lambda view: (view.kind != "declared", view.port in bridges)):
         for address in view.ip:
             if (view.topology, view.network, address) in seen:
                 continue

@@ -17,10 +17,10 @@ from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.document.placement import is_here, placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.topology import HostPort, Topology, Uplink
+from vswitchctl.model.topology import HostPort, Router, Topology, Uplink
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.topology.queries.nat import outer_owner
-from vswitchctl.topology.queries.routing import uplinks_of
+from vswitchctl.topology.queries.routing import router_of, uplinks_of
 
 MAX_TRIED_UPLINKS: Final = 64
 
@@ -148,17 +148,45 @@ def _trace_from_host(
     return traced
 
 
+def _networks_with(topology: Topology, address: str) -> list[str]:
+    return [
+        name
+        for name, network in topology.networks.items()
+        if any(ip_address(address) in ip_network(subnet) for subnet in network.subnets)
+    ]
+
+
+def _refuse_ambiguous_source(intent: Intent, request: TraceRequest) -> None:
+    """Raise UserError if several routed LANs contain the source, and the destination belongs to none."""
+    to = address_of(request.to)
+    lans = []
+    for name, stored in intent.items():
+        topology = stored.topology
+        if to and outer_owner(topology, to):
+            return
+        for network in _networks_with(topology, request.source):
+            if network in router_of(topology) and uplinks_of(topology, network):
+                lans.append(f"{name}/{network}")
+    if len(lans) > 1:
+        raise UserError(f"the networks {', '.join(lans)} each contain {request.source}", _NAME_THE_UPLINK)
+
+
+def _nat_entrances(topology: Topology, router: Router, source: str) -> list[str]:
+    """Return the uplinks from which a source reaches a router's NAT, which accepts no inside one outside."""
+    entrances: list[str] = []
+    for network in _networks_with(topology, source):
+        if network in router.networks:
+            entrances += uplinks_of(topology, network)
+    return entrances or list(uplinks_of(topology, router.outside or ""))
+
+
 def _list_uplinks(topology: Topology, source: str, *, is_to_known: bool) -> list[str]:
     """Return the uplinks that a packet from `source` may use, beginning with those of its own networks.
 
     The others count only if the destination `is_to_known`, because its stages show which uplink is right.
     Return none if the address belongs only to networks that no uplink carries.
     """
-    networks = [
-        name
-        for name, network in topology.networks.items()
-        if any(ip_address(source) in ip_network(subnet) for subnet in network.subnets)
-    ]
+    networks = _networks_with(topology, source)
     own = [uplink for name in networks for uplink in uplinks_of(topology, name)]
     every = [name for name, node in topology.nodes.items() if isinstance(node, Uplink)]
     if networks and not (own and is_to_known):
@@ -175,7 +203,7 @@ def _sort_uplinks(intent: Intent, request: TraceRequest, target: Sender | None) 
         topology = stored.topology
         hosts = placement(topology)
         router = to and outer_owner(topology, to)
-        outer = uplinks_of(topology, topology.routers[router].outside or "") if router else []
+        outer = _nat_entrances(topology, topology.routers[router], request.source) if router else []
         for name in _list_uplinks(topology, request.source, is_to_known=bool(target or router)):
             is_near = target and hosts.get(name) == hosts.get(split_end(target.end).node)
             group = likely if is_near or name in outer else others
@@ -197,6 +225,8 @@ def _try_uplinks(request: TraceRequest, trace: Trace, intent: Intent, target: Se
         fields.append(f"ip_dst={to}")
         to = f"{target.topology.name}/{target.end}"
     update = {"to": to, "version": version, "packet": ",".join(filter(None, fields))}
+    if target is None:
+        _refuse_ambiguous_source(intent, request)
     enough = _Progress.ROUTED if target else _Progress.ACCEPTED
     uplinks = _sort_uplinks(intent, request, target)
     results = []

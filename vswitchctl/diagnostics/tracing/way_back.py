@@ -1,7 +1,7 @@
-"""Trace the reply to a routed packet that leaves through a LAN which several hosts share.
+"""Trace the reply to a routed packet that leaves through an uplink, if that reply can have another fate.
 
-The reply need not return the way that the packet went. It enters at the host that has translated the packet,
-and without NAT at the active gateway host.
+On a LAN that several hosts share, the reply enters at the host that has translated the packet, and without
+NAT at the active gateway host. If the sender is on a LAN too, the router may refuse only the reply.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from vswitchctl.pipeline.tables import ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.number_holders import networks_by_tag
+from vswitchctl.topology.queries.routing import router_of
 
 TraceDirection = Callable[[Hosts, Packet, Sender, str, Destination, Walk], tuple[Way, Walk]]
 """Traces a reply from its sender to a named destination. The last argument is the path of the request."""
@@ -33,19 +34,24 @@ TraceDirection = Callable[[Hosts, Packet, Sender, str, Destination, Walk], tuple
 def trace_way_back(
     hosts: Hosts, packet: Packet, source: Sender, forth: Way, walk: Walk, trace: TraceDirection
 ) -> Way | None:
-    """Return the path of the reply, or None unless an endpoint's packet is routed to a shared LAN."""
-    if not source.is_endpoint or not packet.has_answer or forth.verdict != "delivered":
-        return None
-    if len(forth.reached) != 1:
+    """Return the path of the reply, or None unless a packet is routed to a shared LAN or from a LAN."""
+    topology = source.topology
+    is_on_lan = isinstance(topology.nodes.get(source.end), Uplink) and source.network in router_of(topology)
+    expects_reply = packet.has_answer and forth.verdict == "delivered"
+    if not (source.is_endpoint or is_on_lan) or not expects_reply or len(forth.reached) != 1:
         return None
     (way_out,) = forth.reached
     exit_ = walk.exits[way_out][0]
     network = networks_by_tag(source.stored).get(exit_.tag, source.network)
-    candidates = [] if network == source.network else _list_gateway_uplinks(source, way_out, network)
-    if not candidates:
+    if network == source.network or not isinstance(topology.nodes.get(way_out), Uplink):
         return None
-    topology = source.topology
-    goal = Destination(frozenset({source.via or source.end}), end=True)
+    candidates = _list_gateway_uplinks(source, way_out, network)
+    if not candidates and not is_on_lan:
+        return None
+    receivers = frozenset({source.via or source.end})
+    if is_on_lan:
+        receivers |= hosts.names.lans[topology.name].uplinks_beside(source.end, source.network)
+    goal = Destination(receivers, end=True)
 
     def trace_from(uplink: str, request: Packet, mac: str) -> tuple[Way, Walk]:
         name = f"{topology.name}/{uplink}"
@@ -57,9 +63,10 @@ def trace_way_back(
             reply.fields["dl_vlan"] = str(node.trunk[network])
         return trace(hosts, reply, entry, source.end, goal, walk)
 
-    if walk.translations:
-        translated = replace(packet, fields=walk.arrived[way_out])
-        way, _ = trace_from(way_out, translated, topology.lan_gateway_mac(network, way_out))
+    if walk.translations or not candidates:
+        sent = replace(packet, fields=walk.arrived[way_out]) if walk.translations else packet
+        mac = topology.lan_gateway_mac(network, way_out) if candidates else topology.gateway_mac(network)
+        way, _ = trace_from(way_out, sent, mac)
         return way
     for uplink in candidates:
         with suppress(HostDown, NotFound):  # The next host may have taken over from this one.
