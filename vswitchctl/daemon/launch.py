@@ -328,9 +328,21 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
 
 def release_exit_table() -> None:
     """End the process that protects the table of the routers with `through_host` from `flush ruleset`."""
-    from vswitchctl.drivers.through_host.held_copy import release_copies  # The import of pyroute2 is slow.
+    if _has_netfilter_client():
+        # This import is local because that of pyroute2 is slow.
+        from vswitchctl.drivers.through_host.held_copy import release_copies
 
-    release_copies()
+        release_copies()
+
+
+def _has_netfilter_client() -> bool:
+    """Check whether any process has a socket that can own a table. The kernel's own sockets have port 0."""
+    netfilter = "12"  # NETLINK_NETFILTER in linux/netlink.h.
+    for line in Path("/proc/net/netlink").read_text().splitlines():
+        _, protocol, port, *_ = line.split()
+        if protocol == netfilter and port != "0":
+            return True
+    return False
 
 
 def _purge_networks(settings: Settings, report: Report, tell: Report) -> None:
