@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.derived import derived
 from vswitchctl.model.identifiers import split_portgroup
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.assigned_addresses import possible_addresses
@@ -19,7 +21,7 @@ def check_external_dhcp(subject: Subject) -> Iterator[Issue]:
         if network.external_dhcp and network.dhcp is not None:
             message = "the built-in DHCP service would keep the requests from the other server"
             yield Issue(("networks", name, "external_dhcp"), message, "remove 'dhcp' or 'external_dhcp'")
-    if not _has_external_dhcp(subject):
+    if not _has_external_dhcp(subject.topology):
         return
     for name, router in topology.routers.items():
         for address, target in router.floating.items():
@@ -32,7 +34,7 @@ def check_external_dhcp(subject: Subject) -> Iterator[Issue]:
 
 def check_leased_peers(subject: Subject) -> Iterator[Issue]:
     """Refuse the peers that only a MAC address would identify, which a router replaces."""
-    if not _has_external_dhcp(subject):
+    if not _has_external_dhcp(subject.topology):
         return
     for name, group in subject.groups.items():
         for member in group.members:
@@ -47,8 +49,9 @@ def check_leased_peers(subject: Subject) -> Iterator[Issue]:
                 yield Issue(path, message, f"write {{network: {network}}} or a subnet instead")
 
 
-def _has_external_dhcp(subject: Subject) -> bool:
-    return any(network.external_dhcp for network in subject.topology.networks.values())
+@derived("networks")
+def _has_external_dhcp(topology: Topology) -> bool:
+    return any(network.external_dhcp for network in topology.networks.values())
 
 
 def _is_routed_with_leases(subject: Subject, name: str) -> bool:

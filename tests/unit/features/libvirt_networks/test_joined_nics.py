@@ -15,6 +15,7 @@ from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwo
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, is_ours, network_uuid, node_name
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.reconcile.host_setting import Problem
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
@@ -146,7 +147,7 @@ def test_a_nic_joins_by_the_name_that_is_ours() -> None:
         return {owner: found[network.uuid] for owner, network in wanted.items()}
 
     taken = problems(libvirt(networks=(theirs,)))
-    assert taken[Owner("site", "networks/dmz")] == ("pending", "no iptables")
+    assert taken[Owner("site", "networks/dmz")] == Problem("pending", "no iptables")
     assert "did not create" in taken[WEB].reason
     assert problems(libvirt())[WEB].reason == "no iptables"
 
