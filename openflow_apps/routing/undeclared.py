@@ -64,7 +64,7 @@ from vswitchctl.pipeline.tables import (
 NOTICE = 0x037600000001
 """The destination of notices, which is a locally administered multicast MAC address."""
 
-# The priorities in table floating, which are below those of virtual IPs.
+# The priorities in table floating. The flows of virtual IPs override these flows.
 UNANSWERABLE = 85
 SUBNET = 80
 
@@ -174,7 +174,7 @@ def _notice_flows(network: OpenNetwork) -> Iterator[Flow]:
         for message, _ in _MESSAGES[version].claims:
             match: Match = {**unseen, **message, f.ETH_DST: network.gateway}
             yield flow(GATEWAY, NOTIFYING, match, actions, cookie=flow_cookie)
-    # A notice goes on only if table l2_learning has accepted its sender.
+    # A notice is forwarded only if table l2_learning has accepted its sender.
     notice: Match = {NETWORK: network.tag, f.ETH_DST: NOTICE}
     yield flow(L2_LOOKUP, UNLEARNED_NOTICE, notice, cookie=flow_cookie)
     yield flow(L2_LOOKUP, LEARNED_NOTICE, {**notice, ARP_LEARNED: 1}, goto=NOTICES, cookie=flow_cookie)

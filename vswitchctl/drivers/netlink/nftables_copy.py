@@ -1,4 +1,4 @@
-"""Copy an nftables table into one that belongs to a socket. The numbers are from linux/netfilter/nf_tables.h.
+"""Make a copy of an nftables table, which a socket owns. The numbers are from linux/netfilter/nf_tables.h.
 
 The program nft cannot use another process's socket, so the rules that it has compiled are read from the
 kernel and sent back. The functions may raise ApplyError and OSError.
