@@ -1,7 +1,7 @@
 """Resolve the addresses in a router's networks that the topology does not declare.
 
-The lookup and the requests are those of virtual IPs. The entries are in the table of a NAT router's outside
-neighbours, so that none can replace the holder of a virtual IP.
+The lookup and the requests work as for virtual IPs. The entries are in the table of a NAT router's outside
+neighbours, so that no entry can replace the holder of a virtual IP.
 
 Every bridge routes, so every bridge learns. The first bridge consumes the ARP and ND messages for a gateway,
 and therefore passes a *notice* to the others, which is a copy for a multicast address and gets no answer.

@@ -13,7 +13,7 @@ OPEN_NETWORKS: Final = "open_networks"
 
 
 class Origin(IntEnum):
-    """Where a routed packet comes from. Only an endpoint has a port on which ACLs can judge the packet.
+    """The origin of a routed packet. Only an endpoint has a port on which ACLs can judge the packet.
 
     `LAN` is an uplink or a Linux bridge of a network without ACLs, and for IPv6 also the outside network.
     """
@@ -25,7 +25,7 @@ class Origin(IntEnum):
 
 
 class LanPolicy(NamedTuple):
-    """What the ACLs of a network's interfaces and port groups mean for the machines on its LAN.
+    """The effect of the ACLs of a network's interfaces and port groups on the machines on its LAN.
 
     No rule can be applied between such a machine and another system without a port. If a rule might be meant
     for that traffic, the router drops it.

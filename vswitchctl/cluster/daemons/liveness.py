@@ -34,7 +34,7 @@ def may_take_over(peers: Peers, host: str) -> bool:
     """Check whether a host's daemon works, or cannot be asked because no packet gets through to the host.
 
     A host without its management network would otherwise take all its peers for stopped, and run a gateway
-    beside the one that they have elected.
+    beside their elected gateway host.
     """
     if is_daemon_working(peers, host):
         return True

@@ -90,7 +90,7 @@ class Sampler:
 
     @property
     def has_device(self) -> bool:
-        """Return False after the device was deleted, even if another one has its name now."""
+        """Return False after the device was deleted, even if a new device has its name now."""
         return bool(self._socket.getsockname()[0])
 
     def read_oversized(self) -> int:

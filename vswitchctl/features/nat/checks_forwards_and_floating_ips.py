@@ -137,7 +137,7 @@ def _check_virtual_target(subject: Subject, router: Router, text: str, path: Pat
         else:
             yield Issue(
                 path,
-                f"the target {text} is no virtual IP, because network '{network}' does not set it apart",
+                f"the target {text} is not a virtual IP, because network '{network}' does not set it apart",
                 f"add 'allowed: {{ip: {text}}}' to each interface or port group that can hold the address",
             )
 
