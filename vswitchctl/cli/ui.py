@@ -152,7 +152,9 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     code = secrets.token_urlsafe(24)
     app = local_page(daemon, key, code)
     server = uvicorn.Server(
-        uvicorn.Config(app, "127.0.0.1", port, lifespan="off", log_level="error", timeout_graceful_shutdown=1)
+        uvicorn.Config(
+            app, "127.0.0.1", port, lifespan="off", ws="none", log_level="error", timeout_graceful_shutdown=1
+        )
     )
     try:
         listener = server.config.bind_socket()
