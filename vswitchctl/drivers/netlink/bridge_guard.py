@@ -12,15 +12,12 @@ import sys
 from typing import Any, Final
 
 from pyroute2.netlink import NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE
-from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
+from pyroute2.netlink.nfnetlink import nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 from pyroute2.nftables.expressions import genex, verdict
 
 from vswitchctl.drivers.netlink import nftables
-from vswitchctl.drivers.netlink.pyroute2_calls import (
-    encode_request,
-    nested,
-)
+from vswitchctl.drivers.netlink.pyroute2_calls import nested
 
 PLUGGED: Final = 0x76000003
 """This device group (IFLA_GROUP) holds the TAP devices that vswitchctl has attached to Open vSwitch."""
@@ -64,7 +61,7 @@ def find_refusal() -> OSError | None:
     if is_guarded():
         return None
     # The kernel checks a transaction that has no end, and then discards it.
-    begin = _batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
+    begin = nftables.batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
     return nftables.send(b"".join((begin, *_creation_requests())))
 
 
@@ -125,14 +122,10 @@ def _request(message_class: type[nfgen_msg], kind: int, **attributes: Any) -> by
     return nftables.request(message_class, nftables.NFPROTO_BRIDGE, kind, _CHANGE_FLAGS, **attributes)
 
 
-def _batch_marker(kind: int) -> bytes:
-    return encode_request(nfgen_msg, kind, fields={"res_id": NFNL_SUBSYS_NFTABLES}, attributes={}, flags=0)
-
-
 def _commit(*requests: bytes) -> None:
     """Send the requests as one transaction, so that either all or none of them take effect."""
-    begin = _batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
-    end = _batch_marker(nftables.NFNL_MSG_BATCH_END)
+    begin = nftables.batch_marker(nftables.NFNL_MSG_BATCH_BEGIN)
+    end = nftables.batch_marker(nftables.NFNL_MSG_BATCH_END)
     error = nftables.send(b"".join((begin, *requests, end)))
     if error:
         raise OSError(

@@ -9,11 +9,12 @@ import socket
 from contextlib import closing
 from typing import Any, Final
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLMSG_ERROR
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_REQUEST, NLMSG_ERROR
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.message import HEADER, attribute
 from vswitchctl.drivers.netlink.parse import attributes, messages, parse_error
 from vswitchctl.drivers.netlink.pyroute2_calls import encode_request
 from vswitchctl.runtime.memo import function_cache
@@ -27,12 +28,26 @@ NFPROTO_BRIDGE: Final = 7
 NFGENMSG_SIZE = 4
 NFNL_MSG_BATCH_BEGIN = 0x10
 NFNL_MSG_BATCH_END = 0x11
+NFNL_BATCH_GENID = 1
 NFTA_GEN_ID = 1
 
 
 def request(message_class: type[nfgen_msg], family: int, kind: int, flags: int, **attributes: Any) -> bytes:
     fields = {"nfgen_family": family}
     return encode_request(message_class, (NFNL_SUBSYS_NFTABLES << 8) | kind, fields, attributes, flags)
+
+
+def quiet_request(kind: int, flags: int, body: bytes) -> bytes:
+    """Encode a request to which the kernel replies only with data or with an error."""
+    return HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | flags, 0, 0) + body
+
+
+def batch_marker(kind: int, generation: bytes = b"") -> bytes:
+    """Encode the start or the end of a transaction, which fails if a rule has changed since `generation`."""
+    body = NFNL_SUBSYS_NFTABLES.to_bytes(NFGENMSG_SIZE)
+    if generation:
+        body += attribute(NFNL_BATCH_GENID, generation)
+    return quiet_request(kind, 0, body)
 
 
 def has_table(family: int, table: str) -> bool:
