@@ -18,10 +18,10 @@ SAMPLE = {
 
 ROWS = [
     pytest.param(row, id=str(row), marks=() if str(row) in SAMPLE else pytest.mark.soak)
-    for row in list_rows("through_host", "trunk", "overlay")
+    for row in list_rows("through_host", "nat", "trunk", "overlay")
 ]
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.alone, pytest.mark.both_datapaths, pytest.mark.soak_on_kernel]
 
 
 @pytest.fixture(scope="module")

@@ -52,12 +52,6 @@ def _write_template(kind: str, directory: Path) -> dict[str, Any]:
     assert result.code == 0, result
     document = yaml.safe_load((directory / "site.yaml").read_text())
     assert ("through_host" in document["routers"]["edge"]) == (kind == "through_host")
-    # The guests are namespaces, and `status` would miss libvirtd in a network for VMs.
-    for network in document["networks"].values():
-        network.pop("libvirt", None)
-        network.pop("portgroups", None)
-    if "db" in document["acls"]:
-        document["acls"]["db"][0]["from"] = {"network": "web"}
     if kind == "wireguard":
         document["nodes"]["fabric"]["encryption"] = "wireguard"
         for network in ("web", "db"):
@@ -82,6 +76,9 @@ class TemplateSite(NatSite):
             # The other hosts lose this guest whenever the gateway host is cut off, but must take over.
             self._add_guest("loner", self.gateway, "db")
         super().__init__(directory, yaml.safe_dump(self.document), self.hosts if routers else ())
+
+    def up(self, *options: str) -> None:
+        super().up("--libvirt", *options)
 
     def _add_guest(self, name: str, host: str, network: str) -> str:
         nodes = self.document["nodes"]

@@ -107,6 +107,7 @@ _NO_REPLY = "does not reply"
 
 _PROCESSES = (
     Failure("daemon", _lab_fault("daemon"), own=NO_LOSS, words=_NO_REPLY, hides_host=True),
+    Failure("libvirtd", _lab_fault("libvirt"), own=NO_LOSS, words="libvirt"),
     Failure("ovs-vswitchd", _crash("/run/vswitchctl/ovs/ovs-vswitchd.pid"), FAILOVER, hides_host=True),
     # The userspace datapath receives nothing while ovs-vswitchd has no database, not even heartbeats.
     Failure("ovsdb-server", _crash("/run/vswitchctl/ovs/ovsdb-server.pid"), FAILOVER),
@@ -128,26 +129,28 @@ _SHARED_CABLE = _TUNNEL_CABLE._replace(
 )
 """In the template, one NIC has the tunnels and the management address."""
 
+_ANY_OVERLAY = (
+    _TUNNEL_CABLE,
+    _SHARED_CABLE,
+    Failure("one-tunnel", _lab_fault("link"), own=DETOUR, words="takes a detour"),
+    _UPLINK._replace(own=DETOUR),
+    *_ANY_CLUSTER,
+)
+_KILL_HOLDER = _command("kill -KILL $(nft list tables | grep -oP 'held-\\K[0-9]+')")
+
 FAILURES = {
-    "through_host": _ONE_HOST,
+    "through_host": (*_ONE_HOST, Failure("table-holder", _KILL_HOLDER, own=NO_LOSS)),
     "nat": _ONE_HOST,
     "trunk": (
         _UPLINK,
         Failure("inside-vlan", lambda site, host: site.without_vlan(host, 101), LOST_VLAN, words=_NO_OUTSIDE),
         *_ANY_CLUSTER,
     ),
-    "overlay": (
-        _TUNNEL_CABLE,
-        _SHARED_CABLE,
-        _TUNNEL_CABLE._replace(name="blocked-port", inject=_blocked_port(4789)),
-        Failure("one-tunnel", _lab_fault("link"), own=DETOUR, words="takes a detour"),
-        _UPLINK._replace(own=DETOUR),
-        *_ANY_CLUSTER,
-    ),
+    "overlay": (_TUNNEL_CABLE._replace(name="blocked-port", inject=_blocked_port(4789)), *_ANY_OVERLAY),
     "wireguard": (
         _TUNNEL_CABLE._replace(name="blocked-port", inject=_blocked_port(6644)),
-        _SHARED_CABLE,
         Failure("deleted-device", _command("ip link delete vswitchctl-wg"), LOST_TUNNELS, seconds=9),
+        *_ANY_OVERLAY,
     ),
 }
 
@@ -167,5 +170,5 @@ def list_rows(*kinds: str) -> Iterator[Row]:
     for kind in kinds:
         failures = FAILURES[kind]
         yield from (Row(kind, "gateway", failure) for failure in failures)
-        if kind in ("trunk", "overlay"):
-            yield from (Row(kind, "other", failure) for failure in failures if failure not in _ANY_CLUSTER)
+        if kind not in ("through_host", "nat"):
+            yield from (Row(kind, "other", failure) for failure in failures)
