@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.packet import Packet, gateway_mac_at
 from vswitchctl.diagnostics.tracing.path import gateway_orders
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.diagnostics.tracing.verdict import Destination
@@ -41,44 +41,63 @@ def trace_way_back(
     if not (source.is_endpoint or is_on_lan) or not expects_reply or len(forth.reached) != 1:
         return None
     (way_out,) = forth.reached
-    exit_ = walk.exits[way_out][0]
-    network = networks_by_tag(source.stored).get(exit_.tag, source.network)
+    network = _exit_network(source, walk, way_out)
     if network == source.network or not isinstance(topology.nodes.get(way_out), Uplink):
         return None
     candidates = _list_gateway_uplinks(source, way_out, network)
     if not candidates and not is_on_lan:
         return None
-    receivers = frozenset({source.via or source.end})
-    if is_on_lan:
-        receivers |= hosts.names.lans[topology.name].uplinks_beside(source.end, source.network)
-    goal = Destination(receivers, end=True)
-
-    def trace_from(uplink: str, request: Packet, mac: str) -> tuple[Way, Walk]:
-        name = f"{topology.name}/{uplink}"
-        hosts.load_host_of(name)
-        entry = replace(find_entry(hosts.names, name), arrival_network=network)
-        reply = request.build_reply(entry, mac)
-        node = topology.nodes[uplink]
-        if isinstance(node, Uplink) and network in node.trunk:
-            reply.fields["dl_vlan"] = str(node.trunk[network])
-        return trace(hosts, reply, entry, source.end, goal, walk)
-
     if walk.translations or not candidates:
-        sent = replace(packet, fields=walk.arrived[way_out]) if walk.translations else packet
-        mac = topology.lan_gateway_mac(network, way_out) if candidates else topology.gateway_mac(network)
-        way, _ = trace_from(way_out, sent, mac)
-        return way
+        return trace_uplink_reply(hosts, packet, source, walk, trace, way_out)
     for uplink in candidates:
         with suppress(HostDown, NotFound):  # The next host may have taken over from this one.
             # Only the active host routes a frame for the MAC address that all hosts share.
-            way, back = trace_from(uplink, packet, topology.gateway_mac(network))
+            entry = _enter_by(hosts, source, uplink, network)
+            reply = _build_reply(packet, entry, topology.gateway_mac(network))
+            way, back = trace(hosts, reply, entry, source.end, _reply_goal(hosts, source), walk)
             if any(step.table == ROUTE.id for step in back.steps):
                 return way
     sentence = f"the trace finds no active gateway host that would take it from network {network}"
     unsent = packet.build_reply(source, topology.gateway_mac(network))
-    return Way(
-        packet=flow_text(unsent.fields), bridge=exit_.bridge, verdict="unknown", sentence=sentence, hops=()
-    )
+    bridge = walk.exits[way_out][0].bridge
+    return Way(packet=flow_text(unsent.fields), bridge=bridge, verdict="unknown", sentence=sentence, hops=())
+
+
+def trace_uplink_reply(
+    hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, uplink: str
+) -> Way:
+    """Trace a reply that returns to the router through the uplink by which the request has left."""
+    entry = _enter_by(hosts, source, uplink, _exit_network(source, walk, uplink))
+    sent = replace(packet, fields=walk.arrived[uplink]) if walk.translations else packet
+    reply = _build_reply(sent, entry, gateway_mac_at(entry))
+    way, _ = trace(hosts, reply, entry, source.end, _reply_goal(hosts, source), walk)
+    return way
+
+
+def _exit_network(source: Sender, walk: Walk, way_out: str) -> str:
+    return networks_by_tag(source.stored).get(walk.exits[way_out][0].tag, source.network)
+
+
+def _enter_by(hosts: Hosts, source: Sender, uplink: str, network: str) -> Sender:
+    name = f"{source.topology.name}/{uplink}"
+    hosts.load_host_of(name)
+    return replace(find_entry(hosts.names, name), arrival_network=network)
+
+
+def _build_reply(request: Packet, entry: Sender, mac: str) -> Packet:
+    reply = request.build_reply(entry, mac)
+    node = entry.topology.nodes[entry.end]
+    if isinstance(node, Uplink) and entry.network in node.trunk:
+        reply.fields["dl_vlan"] = str(node.trunk[entry.network])
+    return reply
+
+
+def _reply_goal(hosts: Hosts, source: Sender) -> Destination:
+    """Return where a reply must arrive. A sender on a LAN gets it through the uplink of any host."""
+    receivers = frozenset({source.via or source.end})
+    if isinstance(source.topology.nodes.get(source.end), Uplink):
+        receivers |= hosts.names.lans[source.topology.name].uplinks_beside(source.end, source.network)
+    return Destination(receivers, end=True)
 
 
 def _list_gateway_uplinks(source: Sender, way_out: str, network: str) -> list[str]:
