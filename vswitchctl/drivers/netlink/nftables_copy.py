@@ -12,17 +12,19 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import closing
 from typing import Final
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REQUEST
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, attribute
+from vswitchctl.drivers.netlink.message import NLA_F_NESTED, attribute
 from vswitchctl.drivers.netlink.nftables import (
     NFGENMSG_SIZE,
     NFNL_MSG_BATCH_BEGIN,
     NFNL_MSG_BATCH_END,
     NFPROTO_INET,
+    batch_marker,
+    quiet_request,
     send_by,
 )
 from vswitchctl.drivers.netlink.parse import attributes, list_attributes
@@ -46,7 +48,6 @@ NFTA_RULE_EXPRESSIONS = 4
 NFTA_LIST_ELEM = 1
 NFTA_EXPR_NAME = 1
 NFTA_EXPR_DATA = 2
-NFNL_BATCH_GENID = 1
 SO_SNDBUFFORCE = 32  # From asm-generic/socket.h.
 
 _CHAIN_FIELDS: Final = (NFTA_CHAIN_NAME, 4, 5, 7)  # Also the hook, the policy and the type.
@@ -85,9 +86,9 @@ def copy_table(
     objects = [(nft.NFT_MSG_NEWTABLE, {NFTA_TABLE_FLAGS: NFT_TABLE_F_OWNER.to_bytes(4)})]
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         objects += _read_contents(channel, {TABLE: source.encode() + b"\0"}, omitted)
-    batch = [_batch_marker(NFNL_MSG_BATCH_BEGIN, {NFNL_BATCH_GENID: generation})]
+    batch = [batch_marker(NFNL_MSG_BATCH_BEGIN, generation)]
     batch += [_message(kind, NLM_F_CREATE | NLM_F_APPEND, table | fields) for kind, fields in objects]
-    batch.append(_batch_marker(NFNL_MSG_BATCH_END, {}))
+    batch.append(batch_marker(NFNL_MSG_BATCH_END))
     datagram = b"".join(batch)
     owner.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, len(datagram))
     error = send_by(owner, datagram)
@@ -166,13 +167,4 @@ def _encode(fields: Fields) -> bytes:
 
 def _message(kind: int, flags: int, fields: Fields) -> bytes:
     header = bytes([NFPROTO_INET, 0, 0, 0])
-    return _request((NFNL_SUBSYS_NFTABLES << 8) | kind, flags, header + _encode(fields))
-
-
-def _batch_marker(kind: int, fields: Fields) -> bytes:
-    return _request(kind, 0, NFNL_SUBSYS_NFTABLES.to_bytes(NFGENMSG_SIZE) + _encode(fields))
-
-
-def _request(kind: int, flags: int, body: bytes) -> bytes:
-    """Encode a request to which the kernel replies only with data or with an error."""
-    return HEADER.pack(HEADER.size + len(body), kind, NLM_F_REQUEST | flags, 0, 0) + body
+    return quiet_request((NFNL_SUBSYS_NFTABLES << 8) | kind, flags, header + _encode(fields))
