@@ -108,12 +108,11 @@ def test_routes_answer_only_local_programs(tmp_path: Path) -> None:
     ):
         output = until_listening(tmp_path)
         assert "every local user can program" in output
-        assert "/live is a WebSocket" in output
         assert run("ss", "-Hltn", f"sport = {port}").split()[3] == f"127.0.0.1:{port}"
         assert http.put("/notes/1", json="first").json() == "café"
         assert http.put("/notes/one", json="x").status_code == 404
         assert http.post("/notes/1", json="x").status_code == 404
-        assert http.get("/live").status_code == 501
+        assert http.get("/live").status_code == 400
         for headers in (
             {"Host": f"example.org:{port}"},
             {"Host": "localhost.example.org"},

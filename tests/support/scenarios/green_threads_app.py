@@ -1,6 +1,8 @@
 """An app that checks the behaviour of Ryu's threads while it is imported. It also passes on eventlet."""
 
+import copy
 import queue
+import subprocess
 import sys
 import threading
 import time
@@ -94,6 +96,71 @@ def check_pools_and_links():
     assert list(pool.starmap(pow, [(2, 3)])) == [8]
     assert pool
     assert eventlet.tpool.execute(abs, -4) == 4
+
+
+def check_a_timeout_can_be_used_again():
+    timeout = eventlet.Timeout(0.01, False)
+    for _ in range(2):
+        with timeout:
+            time.sleep(1000)
+    timeout.seconds = 1000
+    timeout.start()
+    time.sleep(0.03)
+    assert timeout.pending
+    timeout.cancel()
+
+
+def check_the_threads_of_a_full_pool_can_spawn():
+    pool = eventlet.GreenPool(1)
+
+    def descend(depth):
+        return depth and 1 + pool.spawn(descend, depth - 1).wait()
+
+    pile = eventlet.GreenPile(pool)
+    pile.spawn(descend, 3)
+    pile.spawn(descend, 1)
+    assert list(pile) == [3, 1]
+    pool.waitall()
+    assert pool.free() == 1
+
+
+def check_a_real_thread_can_run_programs():
+    assert eventlet.tpool.execute(subprocess.call, ["false"]) == 1
+    assert eventlet.tpool.execute(lambda: subprocess.getoutput("echo text")) == "text"  # noqa: S605
+
+
+def check_unlink_removes_only_its_link():
+    labels = []
+
+    def note(_thread, label):
+        labels.append(label)
+
+    thread = eventlet.spawn(abs, 1)
+    thread.link(note, "removed")
+    thread.link(note, "kept")
+    assert thread.unlink(note, "removed")
+    assert not thread.unlink(note, "removed")
+    while not labels:
+        hub.sleep(0.01)
+    assert labels == ["kept"]
+
+
+def check_queues_can_be_copied():
+    for kind, first in ((hub.Queue, 2), (eventlet.queue.LifoQueue, 3), (eventlet.queue.PriorityQueue, 1)):
+        original = kind(3)
+        original.label = "mine"
+        for number in (2, 1, 3):
+            original.put(number)
+        twin = copy.deepcopy(original)
+        assert (twin.full(), twin.get(), twin.label, original.qsize()) == (True, first, "mine", 3)
+
+
+def check_a_queue_without_room_makes_the_sender_wait():
+    channel = hub.Queue(0)
+    sender = hub.spawn(channel.put, 7)
+    hub.sleep(0.01)
+    assert not sender.dead
+    assert channel.get() == 7
 
 
 def check_an_event_can_be_used_again():

@@ -6,7 +6,6 @@ They also hide an installed eventlet, whose own event loop would stop all other 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
 from functools import partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec
@@ -19,17 +18,13 @@ import gevent.lock
 import gevent.queue
 from os_ken.lib import hub
 
-from vswitchctl.app_runner.green import sockets, threads
+from vswitchctl.app_runner.green import queues, real_threads, sockets, threads, websockets
 
 REMEDY = "'app run' has only the common parts of eventlet, so use ryu.lib.hub or gevent instead"
 
 
 def monkey_patch(*_args: Any, **_modules: bool) -> None:
     """Do nothing, because the process has patched the standard library already."""
-
-
-def _run_in_real_thread(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    return gevent.get_hub().threadpool.apply(function, args, kwargs)
 
 
 _THREADS = {
@@ -46,9 +41,11 @@ _MODULES: dict[str, dict[str, Any]] = {
         **_THREADS,
         **_SEMAPHORES,
         "Event": threads.Event,
+        "GreenPile": threads.GreenPile,
         "GreenPool": threads.GreenPool,
-        "Queue": gevent.queue.Queue,
+        "Queue": queues.Queue,
         "Timeout": threads.Timeout,
+        "TimeoutError": threads.Timeout,
         "connect": sockets.connect,
         "import_patched": import_module,
         "listen": hub.listen,
@@ -57,19 +54,20 @@ _MODULES: dict[str, dict[str, Any]] = {
     },
     "eventlet.event": {"Event": threads.Event},
     "eventlet.green": {},
-    "eventlet.greenpool": {"GreenPool": threads.GreenPool},
+    "eventlet.greenpool": {"GreenPile": threads.GreenPile, "GreenPool": threads.GreenPool},
     "eventlet.greenthread": {**_THREADS, "GreenThread": threads.GreenThread},
     "eventlet.queue": {
         "Empty": gevent.queue.Empty,
         "Full": gevent.queue.Full,
-        "LifoQueue": gevent.queue.LifoQueue,
-        "LightQueue": gevent.queue.Queue,
-        "PriorityQueue": gevent.queue.PriorityQueue,
-        "Queue": gevent.queue.Queue,
+        "LifoQueue": queues.LifoQueue,
+        "LightQueue": queues.Queue,
+        "PriorityQueue": queues.PriorityQueue,
+        "Queue": queues.Queue,
     },
     "eventlet.semaphore": _SEMAPHORES,
     "eventlet.timeout": {"Timeout": threads.Timeout, "with_timeout": threads.with_timeout},
-    "eventlet.tpool": {"execute": _run_in_real_thread},
+    "eventlet.tpool": {"execute": real_threads.execute},
+    "eventlet.websocket": {"WebSocket": websockets.WebSocket, "WebSocketWSGI": websockets.WebSocketWSGI},
     "eventlet.wsgi": {"server": sockets.serve_wsgi},
 }
 _PATCHED_MODULES = ("os", "select", "socket", "ssl", "subprocess", "threading", "time")
@@ -78,6 +76,7 @@ _PATCHED_MODULES = ("os", "select", "socket", "ssl", "subprocess", "threading", 
 
 def install() -> ModuleType:
     """Let apps import `eventlet`, and return that package."""
+    real_threads.allow_programs()
     for name, contents in _MODULES.items():
         module = module_from_spec(ModuleSpec(name, None, is_package=True))
         vars(module).update(contents, __getattr__=partial(_refuse, name))

@@ -12,17 +12,16 @@ from typing import Any
 
 import gevent
 import gevent.lock
-import gevent.queue
 from os_ken.lib import hub
 
-from vswitchctl.app_runner.green import eventlet_names, sockets, threads
+from vswitchctl.app_runner.green import eventlet_names, queues, sockets, threads, websockets
 
 
 def install() -> None:
     """Replace the names. Call this before another module of os-ken is imported, which may copy them."""
     hub.BoundedSemaphore = gevent.lock.BoundedSemaphore
     hub.HubEvent = threads.Event
-    hub.Queue = gevent.queue.Queue
+    hub.Queue = queues.Queue
     hub.Semaphore = gevent.lock.Semaphore
     hub.TaskExit = gevent.GreenletExit
     hub.Timeout = threads.Timeout
@@ -37,6 +36,7 @@ def install() -> None:
         HUB_TYPE="eventlet",
         LoggingWrapper=_LogFile,
         WSGIServer=_WebServer,
+        WebSocketWSGI=websockets.WebSocketWSGI,
         connect=sockets.connect,
         eventlet=eventlet_names.install(),
         patch=eventlet_names.monkey_patch,

@@ -7,10 +7,25 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
-from gevent.pywsgi import WSGIServer
+from gevent.pywsgi import WSGIHandler, WSGIServer
 
 Site = Callable[[dict[str, Any], Any], Iterable[Any]]
 """A WSGI application."""
+
+TAKE_SOCKET = "vswitchctl.take_socket"
+"""The WSGI variable with a function that returns the client's socket, on which HTTP then ends."""
+
+
+class _Handler(WSGIHandler):  # type: ignore[misc]
+    def get_environ(self) -> dict[str, Any]:
+        environ: dict[str, Any] = super().get_environ()
+        environ[TAKE_SOCKET] = self._take_socket
+        return environ
+
+    def _take_socket(self) -> Any:
+        self.headers_sent = True
+        self.close_connection = True
+        return self.socket
 
 
 def connect(addr: Any, family: int = socket.AF_INET, bind: Any = None) -> socket.socket:
@@ -38,7 +53,14 @@ def serve_wsgi(
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     error_log = log or "default"
     request_log = error_log if log_output else None
-    server = WSGIServer(sock, partial(_answer, site), log=request_log, error_log=error_log, environ=variables)
+    server = WSGIServer(
+        sock,
+        partial(_answer, site),
+        log=request_log,
+        error_log=error_log,
+        environ=variables,
+        handler_class=_Handler,
+    )
     server.serve_forever()
 
 

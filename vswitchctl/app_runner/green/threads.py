@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, Self
 
 import gevent
 import gevent.event
@@ -36,6 +37,10 @@ def _has_begun(thread: Any) -> bool:
 
 
 class GreenThread(gevent.Greenlet):  # type: ignore[misc]
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._linked_calls: list[object] = []
+
     def wait(self) -> Any:
         """Wait for the thread's end, and return its result or raise its exception."""
         result = self.get()
@@ -56,7 +61,22 @@ class GreenThread(gevent.Greenlet):  # type: ignore[misc]
 
     def link(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
         """Call a function with the thread and the arguments, once the thread has ended."""
-        super().link(lambda thread: function(thread, *args, **kwargs))
+
+        def call_if_linked(_thread: GreenThread) -> None:
+            if self.unlink(function, *args, **kwargs):
+                function(self, *args, **kwargs)
+
+        self._linked_calls.append((function, args, kwargs))
+        super().link(call_if_linked)
+
+    def unlink(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> bool:
+        """Undo `link`, and return whether there was such a link."""
+        super().unlink(function)  # gevent removes its own links with this method too.
+        call = (function, args, kwargs)
+        if call not in self._linked_calls:
+            return False
+        self._linked_calls.remove(call)
+        return True
 
 
 def spawn(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> GreenThread:
@@ -77,8 +97,17 @@ class Timeout(gevent.Timeout):  # type: ignore[misc]
     """A timeout that starts when it is created."""
 
     def __init__(self, seconds: float | None = None, exception: Any = None) -> None:
-        super().__init__(seconds, None if exception is True else exception)
+        super().__init__(None, None if exception is True else exception)
+        self.seconds = seconds
         self.start()
+
+    def start(self) -> Self:
+        """Start with a new timer, because gevent's keeps its first duration and ends with a `with` block."""
+        if self.seconds is not None and not self.pending:
+            self.close()
+            self.timer = gevent.get_hub().loop.timer(max(self.seconds, 0), priority=-1)
+        super().start()
+        return self
 
 
 def with_timeout(seconds: float, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -124,10 +153,40 @@ class GreenPool(gevent.pool.Pool):  # type: ignore[misc]
     def __bool__(self) -> bool:
         return True  # An idle pool of gevent is false.
 
+    def spawn(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        if self.full() and gevent.getcurrent() in self:
+            # The caller might wait forever for its own place, so it lends that place to the new thread.
+            thread = GreenThread(lambda: function(*args, **kwargs))
+            self.greenlets.add(thread)
+            thread.rawlink(self.greenlets.discard)
+            thread.start()
+            thread.join()
+            return thread
+        return super().spawn(lambda: function(*args, **kwargs))
+
     def starmap(self, function: Callable[..., Any], iterable: Iterable[Any]) -> Any:
         return self.imap(lambda args: function(*args), iterable)
 
-    spawn_n = gevent.pool.Pool.spawn
+    spawn_n = spawn
     waitall = gevent.pool.Pool.join
     running = gevent.pool.Pool.__len__
     free = gevent.pool.Pool.free_count
+
+
+class GreenPile:
+    """Runs functions in a pool, and yields their results in the order of the calls."""
+
+    def __init__(self, size_or_pool: int | GreenPool = 1000) -> None:
+        self.pool = size_or_pool if isinstance(size_or_pool, GreenPool) else GreenPool(size_or_pool)
+        self._threads: deque[GreenThread] = deque()
+
+    def spawn(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
+        self._threads.append(self.pool.spawn(function, *args, **kwargs))
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Any:
+        if not self._threads:
+            raise StopIteration
+        return self._threads.popleft().wait()

@@ -6,10 +6,9 @@ The interface follows the chapter "REST Linkage" of the Ryu book, and Ryu's samp
 from __future__ import annotations
 
 import inspect
-import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import wraps
-from http import HTTPStatus
 from typing import Any, NamedTuple, TypeVar
 
 import webob
@@ -17,7 +16,8 @@ from routes import Mapper, URLGenerator
 from webob.dec import wsgify
 from webob.exc import HTTPNotFound
 
-LOG = logging.getLogger(__name__)
+from vswitchctl.app_runner.green.websockets import WebSocket, WebSocketWSGI
+from vswitchctl.app_runner.supplied import json_rpc
 
 HEX_PATTERN = r"0x[0-9a-z]+"
 DIGIT_PATTERN = r"[1-9][0-9]*"
@@ -25,6 +25,9 @@ DIGIT_PATTERN = r"[1-9][0-9]*"
 Method = TypeVar("Method", bound=Callable[..., Any])
 
 Request = webob.Request
+WebSocketRPCClient = json_rpc.WebSocketRPCClient
+WebSocketRPCServer = json_rpc.WebSocketRPCServer
+rpc_public = json_rpc.rpc_public
 
 
 class Response(webob.Response):  # type: ignore[misc]
@@ -80,7 +83,7 @@ class WSGIApplication:
         self.mapper = Mapper()
         # The argument `data` for each class of controller, by the name of the class. The spelling is Ryu's.
         self.registory: dict[str, Any] = {}
-        self.websocketmanager = _NoWebSockets()
+        self.websocketmanager = WebSocketManager()
 
     def register(self, controller: type, data: Any = None) -> None:
         """Add the methods of a controller that have the decorator `route`."""
@@ -115,36 +118,42 @@ class WSGIApplication:
 
 
 def websocket(name: str, path: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """Refuse a WebSocket route, so that the rest of its app still works."""
-    reason = f"the route {path} is a WebSocket, which 'app run' does not serve"
+    """Give a path to a method of a controller, which gets each connection and keeps it until it returns."""
 
     def replace(method: Callable[..., Any]) -> Callable[..., Any]:
         @route(name, path)
         @wraps(method)
-        def refuse(*_arguments: Any, **_variables: Any) -> Response:
-            return Response(status=HTTPStatus.NOT_IMPLEMENTED, content_type="text/plain", body=f"{reason}\n")
+        def accept(controller: Any, _request: Any, **_variables: Any) -> WebSocketWSGI:
+            def serve(connection: WebSocket) -> None:
+                with controller.parent.websocketmanager.including(connection):
+                    method(controller, connection)
 
-        LOG.warning("warning: %s; if you need it, use Ryu itself as the controller", reason)
-        return refuse
+            return WebSocketWSGI(serve)
+
+        return accept
 
     return replace
 
 
-# Apps import the following names for their WebSocket routes, which never get a connection.
+class WebSocketManager:
+    def __init__(self) -> None:
+        self._connections: list[WebSocket] = []
 
+    def add_connection(self, ws: WebSocket) -> None:
+        self._connections.append(ws)
 
-def rpc_public(method: Method) -> Method:
-    return method
+    def delete_connection(self, ws: WebSocket) -> None:
+        self._connections.remove(ws)
 
+    @contextmanager
+    def including(self, connection: WebSocket) -> Iterator[None]:
+        self.add_connection(connection)
+        try:
+            yield
+        finally:
+            self.delete_connection(connection)
 
-class _NoWebSockets:
-    def broadcast(self, message: Any) -> None:
-        """Send a message to all connections, of which there are none."""
-
-
-class WebSocketRPCClient:
-    pass
-
-
-class WebSocketRPCServer:
-    pass
+    def broadcast(self, msg: str | bytes) -> None:
+        for connection in self._connections.copy():
+            with suppress(BrokenPipeError):  # A client that has left must not fail the app's handler.
+                connection.send(msg)
