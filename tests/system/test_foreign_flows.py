@@ -158,6 +158,21 @@ def test_nothing_is_shown_in_hexadecimal(switch: Stack) -> None:
     assert [flow["words"] for flow in flows if undecoded.search(str(flow))] == []
 
 
+def test_a_field_that_os_ken_lacks_does_not_fail_the_list_of_flows(switch: Stack) -> None:
+    ofctl_15(switch, "add-flow", "s1", "table=77,ip,tun_gtpu_msgtype=255,tun_erspan_idx=0x30/0xf0,actions=")
+    try:
+        with switch.http() as http:
+            flows = http.get("http://localhost/stats/flow/1").raise_for_status().json()["1"]
+    finally:
+        ofctl_15(switch, "del-flows", "s1", "table=77")
+    (match,) = (flow["match"] for flow in flows if flow["table_id"] == 77)
+    assert match == {
+        "dl_type": 2048,
+        "field_00002320_11": "0x00000030/0x000000f0",
+        "field_00002320_16": "0xff",
+    }
+
+
 def test_a_filter_reads_each_match_as_ovs_ofctl_and_ryu_print_it(switch: Stack) -> None:
     ours = {int(flow["cookie"], 16): flow["match"] for flow in query(switch, table=1)}
     printed = [*enumerate(MATCHES), *ours.items()]

@@ -267,8 +267,23 @@ def _match(data: bytes) -> Entry:
 
 @function_cache(maxsize=4096)
 def _match_field(field: bytes) -> Entry:
-    match = parser.OFPMatch.parser(_TLV.pack(ofp.OFPMT_OXM, _TLV.size + len(field)) + field, 0)
-    return dict(ofctl_v1_3.match_to_str(match))
+    try:
+        match = parser.OFPMatch.parser(_TLV.pack(ofp.OFPMT_OXM, _TLV.size + len(field)) + field, 0)
+        return dict(ofctl_v1_3.match_to_str(match))
+    except Exception:  # noqa: BLE001 - for a field of an unexpected length, os-ken raises a bare Exception
+        return _describe_unknown_field(field)
+
+
+def _describe_unknown_field(field: bytes) -> Entry:
+    """Name a field by its numbers, and give its value in hexadecimal (OpenFlow 1.4.1 section 7.2.2)."""
+    oxm_class = int.from_bytes(field[:2])
+    number, has_mask = divmod(field[2], 2)
+    owner, value = field[:2], field[4:]
+    if oxm_class == ofp.OFPXMC_EXPERIMENTER:
+        owner, value = field[4:8], field[8:]
+    half = len(value) // 2
+    parts = [value[:half], value[half:]] if has_mask else [value]
+    return {f"field_{owner.hex()}_{number}": "/".join(f"0x{part.hex()}" for part in parts)}
 
 
 @function_cache(maxsize=4096)
