@@ -538,3 +538,25 @@ def test_names_that_linux_refuses_are_changed() -> None:
     topology, notes = converted(recording)
     (new,) = topology.nodes.keys() - {"s1", "h1", "h2"}
     assert notes == f"an invalid name became '{new}' (a switch with a long name)"
+
+
+GIVING_UP = """
+def main():
+    if "create" not in sys.argv:
+        return
+    net = Mininet(SingleSwitchTopo(), controller=None)
+    if "start" not in sys.argv:
+        return
+    net.start()
+main()
+"""
+
+
+def test_a_script_that_gives_up_early_is_noticed() -> None:
+    before_network = f"ended early, without reaching Mininet() at lab.py:{FIRST_LINE + 3}"
+    assert before_network in refusal(script(GIVING_UP))
+    file = script(GIVING_UP + "class Own(SingleSwitchTopo): pass")
+    assert before_network in imported(file).notes
+    assert f"without reaching start() at lab.py:{FIRST_LINE + 6}" in imported(file, "--", "create").notes
+    assert "early" not in imported(file, "--", "create", "start").notes
+    assert "early" not in imported(file, "--topo", "Own").notes

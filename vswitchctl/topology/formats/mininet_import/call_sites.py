@@ -112,6 +112,12 @@ def next_statement() -> str:
     return ""
 
 
+def find_call(file: str, function: str) -> str:
+    """Return the place of a file's first call of a function or method with this name, or ''."""
+    lines = _source(file).lines_calling(function)
+    return f"{file}:{min(lines)}" if lines else ""
+
+
 class _Source:
     def __init__(self, tree: ast.AST) -> None:
         self._parents: dict[ast.AST, ast.AST] = {}
@@ -119,6 +125,14 @@ class _Source:
             self._parents.update(dict.fromkeys(ast.iter_child_nodes(parent), parent))
         own_functions = {node.name for node in self._parents if isinstance(node, ast.FunctionDef)}
         self.harmless_calls = (_PRINTING | _FORMATTING) - own_functions
+
+    def lines_calling(self, function: str) -> list[int]:
+        lines = []
+        for node in self._parents:
+            match node:
+                case ast.Call(ast.Name(name) | ast.Attribute(_, name)) if name == function:
+                    lines.append(node.lineno)
+        return lines
 
     def node_at(self, code: CodeType, offset: int) -> ast.AST | None:
         """Return the call or attribute of an instruction. Each takes two bytes (see the module dis)."""

@@ -18,7 +18,7 @@ def start_topo(request: Request, names: Mapping[str, Any]) -> None:
     switches = dict.fromkeys(("default", "ovs", "ovsk"), node.OVSSwitch)
     switches.update(ovsbr=node.OVSBridge, user=node.UserSwitch, lxbr=mininet("nodelib").LinuxBridge)
     links = {"default": link.Link, "tc": link.TCLink, "tcu": link.TCULink, "ovs": link.OVSLink}
-    own = _table(names, "topos") or _topo_classes(names)
+    own = own_topos(names)
     topo = request.topo or _only_topo(request.script, own)
     make_topo = _select("--topo", topo, _shapes() | own)
     make_switch = _select("--switch", request.switch or "default", switches | _table(names, "switches"))
@@ -33,6 +33,10 @@ def start_topo(request: Request, names: Mapping[str, Any]) -> None:
         autoStaticArp=request.arp,
     )
     net.start()
+
+
+def own_topos(names: Mapping[str, Any]) -> dict[str, Any]:
+    return _table(names, "topos") or _topo_classes(names)
 
 
 def _shapes() -> dict[str, Any]:

@@ -22,7 +22,7 @@ from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.formats.mininet_import import call_sites
 from vswitchctl.topology.formats.mininet_import.installed import find_mininet
 from vswitchctl.topology.formats.mininet_import.journal import Journal
-from vswitchctl.topology.formats.mininet_import.mn import start_topo
+from vswitchctl.topology.formats.mininet_import.mn import own_topos, start_topo
 from vswitchctl.topology.formats.mininet_import.recorder import Recorder
 from vswitchctl.topology.formats.mininet_import.recording import Action, Recording, Request, Stop
 from vswitchctl.topology.formats.mininet_import.scratch_files import ScratchFiles
@@ -35,6 +35,9 @@ SECONDS_AFTER_START: Final = 5
 MAX_SLEEPS: Final = 10_000
 
 _GENERAL_REMEDY: Final = "check that it runs under Mininet, and write its own arguments after '--'"
+_EARLY_REMEDY: Final = (
+    "if it first checks for a listening controller, root or arguments, provide those and import it again"
+)
 _WRONG_ENCODING: Final = re.compile(r"unicode error|source code.* null bytes")
 _PYTHON_2_NAMES: Final = ("xrange", "raw_input", "unicode", "basestring", "long", "execfile")
 
@@ -135,9 +138,28 @@ class Run:
             )
         if self._recorder.net is None:
             self._uses_options = True
-            start_topo(self._request, names)
+            self._start_topo(names)
         elif not self._journal.started:
+            if early_end := self._describe_early_end("start"):
+                self._journal.recording.remark(
+                    f"{early_end}, so the file may lack some parts; {_EARLY_REMEDY}"
+                )
             self._recorder.net.start()
+
+    def _start_topo(self, names: dict[str, Any]) -> None:
+        if early_end := self._describe_early_end("Mininet"):
+            if not own_topos(names):
+                self._refuse_with_cause(early_end, _EARLY_REMEDY)
+            self._journal.recording.remark(
+                f"{early_end}, so the file has only its Topo with the defaults of mn, and lacks its own "
+                f"options, such as addresses and the controller; {_EARLY_REMEDY}"
+            )
+        start_topo(self._request, names)
+
+    def _describe_early_end(self, function: str) -> str:
+        """Say that the script has not reached its call of a function, or return '' if it has no such call."""
+        place = "" if self._request.topo else call_sites.find_call(self._request.script, function)
+        return place and f"the script ended early, without reaching {function}() at {place}"
 
     def _run_file(self) -> dict[str, Any]:
         """Run the file as `python3` would, or as `mn --custom` would if the user has chosen a Topo."""
