@@ -38,6 +38,7 @@ from vswitchctl.drivers.dnsmasq.instance import RESOLVERS, Instance
 from vswitchctl.drivers.dnsmasq.private_names import PrivateNames, is_on_this_host, upstream_resolvers
 from vswitchctl.drivers.dnsmasq.reply_cache import ReplyCache
 from vswitchctl.drivers.netns import NETNS_DIR, enter
+from vswitchctl.drivers.socket_buffers import set_buffer
 
 if TYPE_CHECKING:
     from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
@@ -55,9 +56,6 @@ MAX_PENDING_QUERIES: Final = 1024
 
 RECEIVE_BUFFER: Final = 1 << 20
 """The size of the UDP socket's buffer, which holds `MAX_PENDING_QUERIES` while the keeper is busy."""
-
-SO_RCVBUFFORCE: Final = 33
-"""This socket option (asm-generic/socket.h) is not limited by net.core.rmem_max."""
 
 
 class _Servers(NamedTuple):
@@ -247,7 +245,7 @@ def _bind_sockets(namespace: str) -> tuple[socket.socket, socket.socket]:
     udp_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     tcp_socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     tcp_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    udp_socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
+    set_buffer(udp_socket, socket.SO_RCVBUF, RECEIVE_BUFFER)
     for listener in (udp_socket, tcp_socket):
         listener.bind(ADDRESS)
     return udp_socket, tcp_socket

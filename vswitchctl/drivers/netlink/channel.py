@@ -12,6 +12,7 @@ from pyroute2.netlink import NLM_F_DUMP_INTR, rtnl
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.message import NLMSG_DONE, NLMSG_ERROR, dump
 from vswitchctl.drivers.netlink.parse import messages, parse_error
+from vswitchctl.drivers.socket_buffers import set_buffer
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.owner import Owner
@@ -22,8 +23,6 @@ SOL_NETLINK = 270
 NETLINK_CAP_ACK = 10
 NETLINK_EXT_ACK = 11
 NETLINK_GET_STRICT_CHK = 12
-
-SO_RCVBUFFORCE = 33  # From asm-generic/socket.h.
 
 _SEQUENCE_OFFSET = 8
 """The position of the sequence number in a message header (struct nlmsghdr)."""
@@ -40,6 +39,9 @@ BUFFER = 32 << 20
 The buffer must hold all acknowledgements of a batch, or a burst of events. Only queued messages use memory.
 """
 
+ACKNOWLEDGEMENT_BYTES = 2048
+"""An acknowledgement takes at most this much of the receive buffer, which is small in a user namespace."""
+
 MAX_DATAGRAM_BYTES = 65536
 
 REPLY_TIMEOUT = scaled(10.0)
@@ -54,11 +56,7 @@ NAMESPACE_EVENTS = EVENTS | rtnl.RTMGRP_TC
 
 def _open_socket(groups: int, protocol: int) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    try:
-        sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER)
-    except PermissionError:  # It needs CAP_NET_ADMIN (socket(7)), whereas a lookup works with any buffer.
-        if groups:
-            raise
+    set_buffer(sock, socket.SO_RCVBUF, BUFFER)
     sock.bind((0, groups))
     return sock
 
@@ -98,6 +96,8 @@ class Channel:
         self._requests.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
         self._requests.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
         self._sequence = 0
+        buffer_size = self._requests.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
+        self._max_batch = buffer_size // ACKNOWLEDGEMENT_BYTES
 
     @classmethod
     def inside(cls, descriptor: int) -> Channel:
@@ -141,7 +141,7 @@ class Channel:
         replies: list[OSError | None] = []
         start = 0
         while start < len(requests):
-            stop = _end_of_batch(requests, start)
+            stop = min(_end_of_batch(requests, start), start + self._max_batch)
             replies += self._run_batch(requests[start:stop])
             start = stop
         return replies

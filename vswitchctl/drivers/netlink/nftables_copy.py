@@ -28,6 +28,7 @@ from vswitchctl.drivers.netlink.nftables import (
     send_by,
 )
 from vswitchctl.drivers.netlink.parse import attributes, list_attributes
+from vswitchctl.drivers.socket_buffers import set_buffer
 
 Fields = Mapping[int, bytes]
 
@@ -48,7 +49,6 @@ NFTA_RULE_EXPRESSIONS = 4
 NFTA_LIST_ELEM = 1
 NFTA_EXPR_NAME = 1
 NFTA_EXPR_DATA = 2
-SO_SNDBUFFORCE = 32  # From asm-generic/socket.h.
 
 _CHAIN_FIELDS: Final = (NFTA_CHAIN_NAME, 4, 5, 7)  # Also the hook, the policy and the type.
 _SET_FIELDS: Final = (NFTA_SET_NAME, 3, 4, 5, 9, 13)  # Also the flags, the key, the size and nft's notes.
@@ -90,7 +90,7 @@ def copy_table(
     batch += [_message(kind, NLM_F_CREATE | NLM_F_APPEND, table | fields) for kind, fields in objects]
     batch.append(batch_marker(NFNL_MSG_BATCH_END))
     datagram = b"".join(batch)
-    owner.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, len(datagram))
+    set_buffer(owner, socket.SO_SNDBUF, len(datagram))
     error = send_by(owner, datagram)
     if error:
         raise error

@@ -16,15 +16,15 @@ from typing import Final
 
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
+from vswitchctl.drivers.socket_buffers import set_buffer
 
-# These numbers are from linux/if_ether.h, linux/if_packet.h, linux/sockios.h and asm-generic/socket.h.
+# These numbers are from linux/if_ether.h, linux/if_packet.h and linux/sockios.h.
 ETH_P_ALL = 0x0003
 _ETH_P_ARP = 0x0806
 _ETH_P_IPV6 = 0x86DD
 SOL_PACKET = 263
 _PACKET_STATISTICS = 6
 _PACKET_QDISC_BYPASS = 20
-_SO_RCVBUFFORCE = 33
 _SIOCGIFMTU: Final = 0x8921
 
 _ETHERTYPE_OFFSET = 12
@@ -70,10 +70,7 @@ class TapSocket:
             bpf.attach(self._socket, _FILTER)
             # Probes bypass the device's qdisc, so that a rate limit cannot delay them.
             self._socket.setsockopt(SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
-            try:
-                self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, MAX_BUFFER_BYTES)
-            except PermissionError:  # Without privileges, net.core.rmem_max caps the buffer size.
-                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MAX_BUFFER_BYTES)
+            set_buffer(self._socket, socket.SO_RCVBUF, MAX_BUFFER_BYTES)
         except OSError:
             self.close()
             raise
