@@ -114,7 +114,7 @@ def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: St
 def test_the_mininet_commands_of_the_readme_are_steps_of_a_tutorial() -> None:
     steps = [line.text for line in documents.commands("docs/tutorials/from-mininet.md")]
     commands = "".join(documents.section("Bring your Mininet lab and your Ryu app")).splitlines()
-    assert len(commands) == 5
+    assert len(commands) == 6
     assert set(commands) <= set(steps)
     shown = documents.blocks("text", "README.md")[1].text.splitlines()
     assert set(shown) <= set((ROOT / "docs/tutorials/from-mininet.md").read_text().splitlines())

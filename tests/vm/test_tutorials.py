@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.documents import Block, blocks, prose
+from tests.support.ordinary_users import User
 from tests.support.paths import ROOT
 from tests.support.vms.domain import guest_files
 from vswitchctl.runtime.time_scale import scaled
@@ -26,8 +27,14 @@ TUTORIALS = ("first-network", "first-vm", "three-hosts", "fat-tree", "from-minin
 
 TUTORIAL_TIMEOUT = scaled(280)
 
-INSTALLATION_COMMANDS = ("scripts/setup", "apt-get install")
+INSTALLATION_COMMANDS = ("scripts/setup", "apt-get install", "sudo apt-get install")
 """The test environment has already installed everything that these commands install."""
+
+SANDBOX_LINES = {
+    "vswitchctl sandbox": "export -f expect_code; vswitchctl sandbox bash /dev/fd/30 30<<'EXIT' || exit",
+    "exit": "EXIT",
+}
+"""The commands between these two lines are typed into the shell of the sandbox."""
 
 VARYING_VALUES = re.compile(
     r"""
@@ -64,7 +71,9 @@ def build_script(page: str, directory: Path) -> str:
             continue
         script.append(f"exec >{output_path(directory, block)} 2>&1")
         for line in block.lines:
-            if not line.text.startswith(INSTALLATION_COMMANDS):
+            if line.text in SANDBOX_LINES:
+                script.append(SANDBOX_LINES[line.text])
+            elif not line.text.startswith(INSTALLATION_COMMANDS):
                 remark = re.search(r"# The exit code is (\d+)\.$", line.text)
                 script += [line.text, f"expect_code $? {remark[1] if remark else 0} {page}:{line.number}"]
     return "\n".join(script)
@@ -87,8 +96,13 @@ def follow(page: str, directory: Path) -> subprocess.CompletedProcess[str]:
     }
     script = directory / "script"
     script.write_text(build_script(page, directory))
+    as_user = []
+    if "vswitchctl sandbox" in script.read_text():
+        user = User(directory)
+        os.chown(directory / "home", user.uid, user.uid)
+        as_user = [*user.prefix, "env", f"HOME={directory / 'home'}"]
     return subprocess.run(
-        [ROOT / "scripts/isolated", "bash", script],
+        [ROOT / "scripts/isolated", *as_user, "bash", script],
         cwd=ROOT,
         env=environment,
         stdin=subprocess.DEVNULL,

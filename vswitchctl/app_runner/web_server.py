@@ -16,6 +16,7 @@ from os_ken.lib import hub
 from vswitchctl.app_runner.green.sockets import serve_wsgi
 from vswitchctl.app_runner.supplied.wsgi import Response, WSGIApplication
 from vswitchctl.errors import UserError
+from vswitchctl.runtime import sandbox
 
 LOG = logging.getLogger(__name__)
 
@@ -55,12 +56,27 @@ def serve(server: socket.socket | None, contexts: Iterable[object]) -> None:
         server.close()
         LOG.warning("note: --wsapi-port has no effect, because no app has REST routes")
     else:
+        _announce(*server.getsockname()[:2])
+        hub.spawn(serve_wsgi, server, _LocalOnly(routes), LOG)
+
+
+def _announce(address: str, port: int) -> None:
+    """Say which users can reach the routes. In a sandbox, also open them for the user's programs outside."""
+    if not sandbox.is_inside():
         LOG.warning(
             "warning: the REST routes on port %s have no authentication, so every local user can program "
             "these bridges, and forge the tracked connections of any tenant on this host",
-            cfg.CONF.wsapi_port,
+            port,
         )
-        hub.spawn(serve_wsgi, server, _LocalOnly(routes), LOG)
+    elif address != "127.0.0.1":
+        LOG.warning("note: to reach the REST routes from outside the sandbox, remove --wsapi-host")
+    else:
+        try:
+            url = f"http://127.0.0.1:{sandbox.publish(port)}"
+        except UserError as error:
+            LOG.warning("note: %s", error)
+        else:
+            LOG.warning("note: outside the sandbox, only you can reach the REST routes, at %s", url)
 
 
 class _LocalOnly:

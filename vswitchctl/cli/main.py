@@ -26,6 +26,7 @@ from vswitchctl.cli.parsing.command_classes import Group, command_words
 from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
+from vswitchctl.runtime.user_namespace import count_users
 
 EXIT_INTERRUPTED = 130
 """The exit code after Ctrl-C. The value is 128 + SIGINT, which is the convention of sh(1)."""
@@ -35,6 +36,8 @@ GC_THRESHOLD = 200_000
 
 The value is high to save time, because a CLI command produces little garbage.
 """
+
+_NOT_IN_SANDBOX = ("init", "vm", "migrate", "evacuate", "cluster", "lab", "service")
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 """The ClickException class, which is the base class of all command-line parsing errors.
@@ -119,6 +122,22 @@ def options(
         raise typer.Exit
     if ctx.invoked_subcommand is None:
         print_document(ctx.get_help())
+    elif count_users() == 1:
+        _prepare_for_single_user(ctx.invoked_subcommand)
+
+
+def _prepare_for_single_user(command: str) -> None:
+    """Adapt to a sandbox, or to a container that has only one user."""
+    from vswitchctl.drivers.single_user import ignore_user_changes
+    from vswitchctl.runtime import sandbox
+
+    if not sandbox.is_inside():
+        ignore_user_changes()
+    elif command in _NOT_IN_SANDBOX:
+        raise UserError(
+            f"'vswitchctl {command}' does not work in a sandbox, which has no VMs, other hosts or services",
+            f"leave it with 'exit', and {sandbox.USE_THE_HOST}",
+        )
 
 
 def main() -> None:

@@ -8,7 +8,7 @@ import secrets
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Event, Thread
@@ -20,7 +20,11 @@ from vswitchctl.runtime.time_scale import scaled
 class Children(ExitStack):
     """Ends its processes with the block. A variable in the environment marks those that detach themselves."""
 
-    _mark = ""
+    def __init__(self, launcher: Sequence[str] = ()) -> None:
+        """Put the words of `launcher` before each command."""
+        super().__init__()
+        self._launcher = launcher
+        self._mark = ""
 
     def start(
         self, module: list[str], env: Mapping[str, str] = os.environ, **options: Any
@@ -33,7 +37,8 @@ class Children(ExitStack):
             cleaner = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
             self.callback(cleaner.communicate, b"\n")
         options = {"stdin": subprocess.DEVNULL, "text": True, "env": {**env, self._mark: "1"}, **options}
-        process = subprocess.Popen([sys.executable, "-P", "-m", *module], start_new_session=True, **options)
+        command = [*self._launcher, sys.executable, "-P", "-m", *module]
+        process = subprocess.Popen(command, start_new_session=True, **options)
         self.enter_context(process)
         self.callback(end_group, process)
         return process

@@ -100,8 +100,9 @@ def test_the_daemons_own_commands_need_root(tmp_path: Path, verb: str) -> None:
         check=False,
     )
     line = one_line(Result(done.returncode, done.stdout, done.stderr))
+    sandbox = "open a private lab with 'vswitchctl sandbox', or " if verb == "up" else ""
     assert line.endswith(
-        "needs root, because the command changes the host's network; run the command as root: sudo "
+        f"needs root, because the command changes the host's network; {sandbox}run the command as root: sudo "
         f"vswitchctl {verb}"
     )
 

@@ -23,7 +23,8 @@ def refuse_without_netem(host: HostCheck) -> None:
         entities = [link_id(link) for link in links]
         raise Conflict(
             f"{join_first(entities)}: {NO_NETEM}",
-            "install the module sch_netem, or keep only 'rate' and 'queue' under 'emulate'",
+            "as the host's root, install the module sch_netem and run 'modprobe sch_netem', or keep only "
+            "'rate' and 'queue' under 'emulate'",
         )
 
 

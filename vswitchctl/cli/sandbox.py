@@ -1,0 +1,38 @@
+"""The `sandbox` command, which gives an ordinary user a private daemon."""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated
+
+import typer
+
+from vswitchctl.errors import UserError
+from vswitchctl.runtime.sandbox import is_inside
+
+
+def register(app: typer.Typer) -> None:
+    app.command(context_settings={"allow_interspersed_args": False})(sandbox)
+
+
+def sandbox(
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[COMMAND...]", help="The program and its arguments. Default: your shell."),
+    ] = None,
+    name: Annotated[
+        str, typer.Option("--name", metavar="NAME", help="Another name gives you a separate sandbox.")
+    ] = "default",
+) -> None:
+    """Open a private lab that needs no root.
+
+    The sandbox has its own daemon, Open vSwitch and network, but no VMs, cluster or way to the outside. Its
+    programs can read and change your files as usual. Run the command again in another terminal to join it.
+    When the last of these commands ends, so do all topologies and processes in the sandbox.
+    """
+    from vswitchctl.sandbox.session import enter_command
+
+    if is_inside():
+        raise UserError("you are already in a sandbox", "run your command directly, or leave with 'exit'")
+    words = [*enter_command(name), *(command or [os.environ.get("SHELL") or "sh"])]
+    os.execv(words[0], words)  # noqa: S606

@@ -1,0 +1,123 @@
+"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME COMMAND...
+
+Only a child can enter a PID namespace, so this process stays and stands in for the command.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from vswitchctl.config_file import PREFIX, VARIABLE
+from vswitchctl.drivers import syscalls
+from vswitchctl.drivers.single_user import ignore_user_changes
+from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.runtime.sandbox import DIRECTORY
+from vswitchctl.sandbox.files import SPARE_HOME
+from vswitchctl.sandbox.session import Session
+
+_KEPT_SETTINGS: Final = ("TIME_SCALE", "LOG_LEVEL", "LOG_FORMAT", "FTP_HELPERS")
+"""The other settings could lead to another daemon, or to its files."""
+
+_FORWARDED: Final = (
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGTERM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+)
+_SI_KERNEL: Final = 0x80  # From asm-generic/siginfo.h.
+_SIGNAL_EXIT: Final = 128
+
+
+def run(name: str, command: list[str]) -> int:
+    """Return the command's exit code as a shell would."""
+    directory = Path.cwd()
+    with Session(name) as session:
+        syscalls.setns(session.init, syscalls.CLONE_NEWUSER | syscalls.HOST_NAMESPACES)
+        try:
+            os.chdir(directory)
+        except OSError as error:
+            raise UserError(
+                f"the sandbox cannot use the current directory {directory}: {error.strerror}",
+                "change to one of your own directories",
+            ) from error
+        ignore_user_changes()
+        _set_environment()
+        _start_daemon()
+        code = _run_child(command)
+    return code if code >= 0 else _SIGNAL_EXIT - code
+
+
+def _set_environment() -> None:
+    for variable in list(os.environ):
+        name = variable.upper()
+        if name.startswith((PREFIX, "OVS_")) and name.removeprefix(PREFIX) not in _KEPT_SETTINGS:
+            del os.environ[variable]
+    os.environ[VARIABLE] = ""
+    os.environ[f"{PREFIX}STATE_DIR"] = str(DIRECTORY / "state")
+    os.environ[f"{PREFIX}LIBVIRT_URIS"] = "none"
+    os.environ["PATH"] = os.pathsep.join((*os.get_exec_path(), "/usr/sbin", "/sbin"))
+    os.environ["debian_chroot"] = "sandbox"  # noqa: SIM112 - The prompts of Debian and Ubuntu show it.
+    if SPARE_HOME.exists():
+        os.environ["HOME"] = str(SPARE_HOME)
+
+
+def _start_daemon() -> None:
+    started = DIRECTORY / "started"
+    with (DIRECTORY / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if started.exists():
+            return
+        command = [sys.executable, "-P", "-m", "vswitchctl.cli.main", "up"]
+        result = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
+        if result.returncode:
+            sys.exit(1)  # `up` has printed the reason.
+        started.touch()
+
+
+def _run_child(command: list[str]) -> int:
+    awaited = (*_FORWARDED, signal.SIGCHLD)
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_BLOCK, (*awaited, signal.SIGTTOU))
+    had_terminal = _has_terminal()
+    # The command must not outlive this process. env(1) reports a program that cannot be run.
+    words = ["setpriv", "--pdeathsig", "KILL", "--", "env", "--", *command]
+    child = os.posix_spawnp(
+        words[0], words, os.environ, setsigmask=(), setsigdef=(signal.SIGPIPE, signal.SIGXFSZ)
+    )
+    while True:
+        received = signal.sigwaitinfo(awaited)
+        if received.si_signo == signal.SIGCHLD:
+            has_ended, status = os.waitpid(child, os.WNOHANG)
+            if has_ended:
+                break
+        elif received.si_code != _SI_KERNEL or received.si_signo == signal.SIGHUP:
+            os.kill(child, received.si_signo)  # The terminal sends Ctrl-C to the command itself.
+    if had_terminal:  # A shell cannot give it back to a process group outside its PID namespace.
+        with suppress(OSError):
+            os.tcsetpgrp(0, os.getpgrp())
+    return os.waitstatus_to_exitcode(status)
+
+
+def _has_terminal() -> bool:
+    try:
+        return os.tcgetpgrp(0) == os.getpgrp()
+    except OSError:
+        return False
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(run(sys.argv[1], sys.argv[2:]))
+    except (VswitchctlError, OSError) as failure:
+        sys.exit(f"error: {failure}")
+    except KeyboardInterrupt:
+        sys.exit(_SIGNAL_EXIT + signal.SIGINT)

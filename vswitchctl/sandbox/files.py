@@ -1,0 +1,58 @@
+"""Give a sandbox the host's files, except those through which daemons and apps find each other."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from vswitchctl.drivers.syscalls import MS_BIND, MS_REC, mount
+from vswitchctl.runtime.sandbox import DIRECTORY
+
+SPARE_HOME: Final = DIRECTORY / "home"
+"""This directory exists if the user cannot write to a home directory, which an app needs for its socket."""
+
+_KEPT_IN_RUN: Final = ("user", "media")
+"""These directories have files of the user."""
+
+_HIDDEN: Final = ("/etc/vswitchctl", "/var/lib/vswitchctl", "/etc/netns")
+
+
+def mount_private_files() -> None:
+    """Set up a new mount namespace. Its user namespace is new too, so no mount propagates to the host."""
+    mount("proc", "/proc", "proc")
+    mount("sysfs", "/sys", "sysfs")
+    _replace_run()
+    for directory in _HIDDEN:
+        if Path(directory).is_dir():
+            mount("tmpfs", directory, "tmpfs", "mode=755")
+    _hide_app_sockets()
+
+
+def _replace_run() -> None:
+    resolv_conf = Path("/etc/resolv.conf").resolve()
+    host_run = os.open("/run", os.O_PATH)
+    mount("tmpfs", "/run", "tmpfs", "mode=755")
+    for name in _KEPT_IN_RUN:
+        source = f"/proc/self/fd/{host_run}/{name}"
+        if Path(source).is_dir():
+            Path("/run", name).mkdir()
+            mount(source, f"/run/{name}", flags=MS_BIND | MS_REC)
+    os.close(host_run)
+    DIRECTORY.mkdir()
+    Path("/run/lock").mkdir()
+    Path("/run/openvswitch").symlink_to("vswitchctl/ovs")  # ovs-vsctl and ovs-ofctl look there.
+    if resolv_conf.is_relative_to("/run"):  # `exec` can only mount over a file that exists.
+        resolv_conf.parent.mkdir(parents=True, exist_ok=True)
+        resolv_conf.touch()
+
+
+def _hide_app_sockets() -> None:
+    """Keep the apps of this sandbox apart from the user's other apps, which have the same default address."""
+    try:
+        directory = Path.home() / ".vswitchctl"
+        directory.mkdir(mode=0o700, exist_ok=True)
+    except (OSError, RuntimeError):
+        SPARE_HOME.mkdir()
+    else:
+        mount("tmpfs", str(directory), "tmpfs", "mode=700")
