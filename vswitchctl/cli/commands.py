@@ -31,6 +31,7 @@ SECTIONS: Final = {
         "restart": "daemon",
         "run": "daemon",
         "service": "daemon",
+        "sandbox": "sandbox",
     },
     "Work with topology files": {
         "validate": "validate",

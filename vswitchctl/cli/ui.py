@@ -145,6 +145,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
     import uvicorn
 
+    from vswitchctl.runtime.sandbox import publish
     from vswitchctl.web_ui.local import ONE_TIME_CODE_PATH, local_page
 
     # API requests need `key`. The browser that is opened below gets it in exchange for the one-time `code`.
@@ -163,7 +164,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
             f"port {port} on the loopback address is already in use", "choose another port with --port"
         ) from error
     listener.listen()  # Listen early, so that the browser's first connection is not refused.
-    origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
+    origin = f"http://127.0.0.1:{publish(listener.getsockname()[1])}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     wayland_display = os.environ.get("WAYLAND_DISPLAY")
     display = os.environ.get("DISPLAY", wayland_display)

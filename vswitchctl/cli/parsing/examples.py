@@ -116,6 +116,10 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "token invite alice --role operator": "Give a colleague access.",
         "token revoke alice": "End that access.",
     },
+    "sandbox": {
+        "sandbox": "Open a shell in your sandbox.",
+        "sandbox --name second bash lab.sh": "Run a script in a separate one.",
+    },
     "lab": {
         "lab up site.yaml": "Start a lab.",
         "lab exec site hv1 ip link": "Run a command on the host hv1.",
