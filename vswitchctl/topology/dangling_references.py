@@ -8,15 +8,14 @@ connecting it without its ACL would leave it unprotected.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from vswitchctl.model.derived import Appended, derived, derived_index
-from vswitchctl.model.document.node_index import with_appended
+from vswitchctl.model.document.node_index import index_nodes, with_appended
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.model.topology import Topology
 from vswitchctl.runtime.memo import Latest
 
 
@@ -54,34 +53,6 @@ _Users = Mapping[str, list[str]]
 """Maps the name of an object to the endpoint nodes that refer to it."""
 
 
-class _References(NamedTuple):
-    networks: _Users
-    qos: _Users
-    acls: _Users
-
-
-@derived_index("nodes")
-def _references_of_nodes(_: Topology, appended: Appended[_References]) -> _References:
-    networks = defaultdict[str, list[str]](list)
-    qos = defaultdict[str, list[str]](list)
-    acls = defaultdict[str, list[str]](list)
-    for name, node in appended.entries:
-        if not isinstance(node, EndpointNode):
-            continue
-        for interface in node.interfaces.values():
-            networks[interface.network].append(name)
-            if interface.qos is not None:
-                qos[interface.qos].append(name)
-            for acl in interface.acls:
-                acls[acl].append(name)
-    earlier = appended.earlier or _References({}, {}, {})
-    return _References(
-        networks=with_appended(earlier.networks, networks),
-        qos=with_appended(earlier.qos, qos),
-        acls=with_appended(earlier.acls, acls),
-    )
-
-
 @derived_index("links")
 def _nodes_by_bridge(_: Topology, appended: Appended[_Users]) -> _Users:
     nodes = defaultdict[str, list[str]](list)
@@ -96,18 +67,18 @@ def _nodes_by_bridge(_: Topology, appended: Appended[_Users]) -> _Users:
 @derived("nodes", "links", "networks", "qos")
 def _missing_objects(topology: Topology, acls: frozenset[str]) -> dict[str, str]:
     """Map each node with a reference that leads nowhere to a description of the missing object."""
-    references = _references_of_nodes(topology)
-    kinds: list[tuple[str, _Users, Container[str]]] = [
-        ("network", references.networks, topology.networks),
-        ("QoS class", references.qos, topology.qos),
-        ("ACL", references.acls, acls),
-        ("bridge", _nodes_by_bridge(topology), topology.nodes),
-    ]
     missing = dict[str, str]()
-    for kind, users, existing in kinds:
-        for name, nodes in users.items():
-            if name not in existing:
-                missing |= dict.fromkeys(nodes, f"{kind} '{name}'")
+    for end, interface in index_nodes(topology).interfaces.items():
+        if interface.network not in topology.networks:
+            missing[split_end(end).node] = f"network '{interface.network}'"
+        if interface.qos is not None and interface.qos not in topology.qos:
+            missing[split_end(end).node] = f"QoS class '{interface.qos}'"
+        for acl in interface.acls:
+            if acl not in acls:
+                missing[split_end(end).node] = f"ACL '{acl}'"
+    for bridge, nodes in _nodes_by_bridge(topology).items():
+        if bridge not in topology.nodes:
+            missing |= dict.fromkeys(nodes, f"bridge '{bridge}'")
     return missing
 
 

@@ -59,8 +59,7 @@ def health(
     ] = False,
 ) -> tuple[HealthView, ...]:
     """List the health of each part of the network, as the hosts observe it now."""
-    views = host.health.views(kinds, after_change=after_change)
-    return tuple(view for view in views if view.is_fault or not faults)
+    return host.health.views(kinds, after_change=after_change, only_faults=faults)
 
 
 @router.get("/status")

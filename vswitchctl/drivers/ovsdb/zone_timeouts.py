@@ -65,6 +65,8 @@ class ZoneTimeouts:
         self._pki_dir = pki_dir
         self._database: SwitchDatabase | None = None
         self._lock = threading.RLock()
+        self._inputs: tuple[object, ...] = ()
+        self._result = TimeoutResult(complete=False)
 
     def assign(self, zones: Mapping[str, Set[int]], next_cfg: int = 0, instance: str = "") -> TimeoutResult:
         """Set the NAT timeouts on the given conntrack zones, and remove them from all other zones.
@@ -85,7 +87,13 @@ class ZoneTimeouts:
                     schema=TIMEOUTS_SCHEMA,
                 )
             try:
-                return _assign(self._database, zones, next_cfg, instance)
+                self._database.require_contact()
+                # The rows need no second look while the database has not changed.
+                inputs = (zones, next_cfg, instance, self._database, self._database.seqno)
+                if inputs != self._inputs or not self._result.complete:
+                    self._result = _assign(self._database, zones, next_cfg, instance)
+                    self._inputs = inputs
+                return self._result
             finally:
                 if not zones:
                     self.close()
@@ -109,7 +117,6 @@ def set_zone_timeouts(
 def _assign(
     database: SwitchDatabase, zones: Mapping[str, Set[int]], next_cfg: int, instance: str
 ) -> TimeoutResult:
-    database.require_contact()
     api = DatabaseApi(database)
 
     def is_current() -> bool:

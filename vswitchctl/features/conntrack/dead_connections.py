@@ -34,18 +34,20 @@ closed in one direction leaves them after one round trip.
 def find_stopped_vms(rewiring: Rewiring, names: HostNames) -> set[str]:
     """Return this host's VMs that belong on its bridges, but have no port there."""
     topology = rewiring.old
-    here = names.here[topology.name]
     attached = wires(topology).attached
     with_ports = {split_end(end).node for end in names.port_peers.values()}
     stopped = set[str]()
-    for end, interface in rewiring.interfaces.items():
-        node = split_end(end).node
-        if node not in here or not isinstance(topology.nodes[node], Vm):
+    for name in names.here[topology.name]:
+        node = topology.nodes.get(name)
+        if not isinstance(node, Vm):
             continue
-        switch = topology.nodes.get(attached[interface.network].get(end, ""))
-        if interface.bypass or not is_managed_bridge(switch):
-            with_ports.add(node)  # Its TAP device is elsewhere.
-        stopped.add(node)
+        for nic, interface in node.interfaces.items():
+            switch = attached[interface.network].get(f"{name}:{nic}")
+            if switch is None:
+                continue
+            if interface.bypass or not is_managed_bridge(topology.nodes[switch]):
+                with_ports.add(name)  # Its TAP device is elsewhere.
+            stopped.add(name)
     return stopped - with_ports
 
 

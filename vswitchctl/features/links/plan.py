@@ -34,10 +34,11 @@ def list_interruptions(change: HostChange) -> Iterator[InterruptionView]:
     new = change.rewiring.new
     if old.links is new.links:
         return
-    old_links = {(frozenset(link.ends), link.number): link for link in old.links}
-    for link in new.links:
+    kept = set(map(id, new.links))
+    old_links = {(frozenset(link.ends), link.number): link for link in old.links if id(link) not in kept}
+    for link in new.links if old_links else ():
         former = old_links.get((frozenset(link.ends), link.number))
-        if former is None or former is link:
+        if former is None:
             continue
         name = link_name(link)
         if link.loses_everything and not former.loses_everything:

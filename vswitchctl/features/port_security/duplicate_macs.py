@@ -11,15 +11,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.fault_detectors import FaultKey
 from vswitchctl.model.concerns import concerning
+from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.health import Health
@@ -59,24 +60,25 @@ class _Place(NamedTuple):
     bridge: str
 
 
+@derived(*GRAPH, versions=1)
+def _places(topology: Topology) -> dict[tuple[str, str], _Place]:
+    """Return each interface and its bridge, by its network and its MAC address."""
+    attached = wires(topology).attached
+    return {
+        (interface.network, topology.endpoint_mac(end)): _Place(end, attached[interface.network].get(end, ""))
+        for end, interface in index_nodes(topology).interfaces.items()
+    }
+
+
 def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMac]:
     """Yield each case in which another device uses the MAC address of an endpoint.
 
     `views` lists the MAC addresses seen on the bridges, including addresses that port security blocked.
     """
-
-    @cache
-    def places(topology: str, network: str) -> dict[str, _Place]:
-        """Map each MAC address of a network to its interface and the interface's bridge."""
-        if topology not in intent:  # Skip a topology that was deleted after its MAC tables were read.
-            return {}
-        document = intent[topology].topology
-        attached = wires(document).attached
-        ends = (f"{node}:{name}" for node, name, _ in index_nodes(document).members.get(network, ()))
-        return {document.endpoint_mac(end): _Place(end, attached[network].get(end, "")) for end in ends}
-
     for view in views:
-        place = places(view.topology, view.network).get(view.mac)
+        if view.topology not in intent:  # It was deleted after its MAC tables were read.
+            continue
+        place = _places(intent[view.topology].topology).get((view.network, view.mac))
         if place is None or view.port == place.end:
             continue
         # Report a learned MAC address as a duplicate only if it is on the endpoint's own bridge.
