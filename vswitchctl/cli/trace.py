@@ -37,7 +37,7 @@ def trace(
             metavar="FROM",
             help=(
                 "The place where the packet enters the network. Give an endpoint (web1:eth0), an inside or "
-                "outside IP address, 'host', "
+                "outside IP address, 'outside' for the internet, 'host', "
                 "a node, an uplink, a Linux bridge or a network device. To give a VM, you can "
                 "write NETWORK/DOMAIN. If you give an Open vSwitch bridge, also set in_port in --packet."
             ),
@@ -50,7 +50,8 @@ def trace(
             metavar="[TO]",
             help=(
                 "The destination of the packet. Give an endpoint, the node of an endpoint, an IP address, "
-                "a DNS name, or a VM in the form NETWORK/DOMAIN. Default: the destination in --packet."
+                "'outside', a DNS name, or a VM in the form NETWORK/DOMAIN. Default: the destination in "
+                "--packet."
             ),
             autocompletion=complete.ends,
         ),
