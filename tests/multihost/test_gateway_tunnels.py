@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from copy import deepcopy
 from pathlib import Path
 
@@ -89,6 +89,19 @@ class TestOneRelease:
             time.sleep(HANDOVER_TIME)
             assert connection.works(CONNECT_SECONDS)
 
+    def test_a_maintenance_waits_until_the_next_host_can_copy(self, site: TemplateSite) -> None:
+        command = "vswitchctl", "cluster", "maintenance", site.gateway
+        with ExitStack() as stack:
+            stack.callback(site.run, site.witness, *command, "--end")
+            with unplugged(site, f"mgmt{site.other[-1]}"):
+                connection = stack.enter_context(closing(connect_outside(site, site.witness)))
+                until(lambda: "is in maintenance" in site.output(site.witness, *command), "it has begun")
+                assert connection.works(CONNECT_SECONDS)
+                assert f"host {site.other} cannot copy" in site.output(site.witness, *command)
+                assert site.answering_host() == site.gateway
+            site.wait_for_active(site.other)
+            assert connection.works(CONNECT_SECONDS)
+
     def test_a_router_without_nat_leaves_a_host_without_tunnels(self, site: TemplateSite) -> None:
         document = deepcopy(site.document)
         router = document["routers"]["edge"]
@@ -111,6 +124,17 @@ class TestOneRelease:
                 assert arrives and sentence.endswith("the reply comes back"), sentence
         finally:
             site.apply(yaml.safe_dump(site.document))
+
+
+def test_one_of_two_hosts_keeps_nat_if_its_peer_cannot_report_the_same_loss(tmp_path: Path) -> None:
+    """The heartbeats of a stopped daemon still say that its host is ready."""
+    with TemplateSite("two-hosts", tmp_path).running() as site:
+        site.connect_router()
+        site.ok("fail", "daemon", site.other)
+        number = site.gateway[-1]
+        with unplugged(site, f"link{number}"), unplugged(site, f"mgmt{number}"):
+            time.sleep(DECISION_TIME + HANDOVER_TIME)
+            wait_for_outside(site, site.gateway)
 
 
 @pytest.mark.soak

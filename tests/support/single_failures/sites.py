@@ -21,13 +21,15 @@ ROUTER = "198.51.100.1"
 NAT_ADDRESS = "198.51.100.10"
 
 _OUTSIDE = f"--outside-address {NAT_ADDRESS}/24 --next-hop {ROUTER}"
-_TUNNELS = "--hosts hv1=192.0.2.1/24,hv2=192.0.2.2/24,hv3=192.0.2.3/24 --underlay eth1"
+_TWO_HOSTS = "--underlay eth1 --hosts hv1=192.0.2.1/24,hv2=192.0.2.2/24"
+_TUNNELS = f"{_TWO_HOSTS},hv3=192.0.2.3/24"
 
 OPTIONS = {
     "through_host": "--template nat",
     "nat": f"--template nat --interface eth1 {_OUTSIDE}",
     "trunk": f"--template trunk --hosts hv1,hv2,hv3 --interface eno2 {_OUTSIDE}",
     "overlay": f"--template overlay {_TUNNELS} --interface eno2 {_OUTSIDE}",
+    "two-hosts": f"--template overlay {_TWO_HOSTS} --interface eno2 {_OUTSIDE}",
     "wireguard": f"--template overlay {_TUNNELS} --interface eno2 {_OUTSIDE}",
 }
 """The options of `init` for each kind of site."""

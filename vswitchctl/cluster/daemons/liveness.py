@@ -36,8 +36,11 @@ def may_take_over(peers: Peers, host: str) -> bool:
     A host without its management network would otherwise take all its peers for stopped, and run a gateway
     beside their elected gateway host.
     """
-    if is_daemon_working(peers, host):
-        return True
+    return is_daemon_working(peers, host) or is_cut_off(peers, host)
+
+
+def is_cut_off(peers: Peers, host: str) -> bool:
+    """Check whether a host neither accepts nor refuses a connection over the management network."""
     try:
         registration = peers.registered().get(host)
     except Unreachable:

@@ -24,12 +24,13 @@ from vswitchctl.features.lan.election import (
     penalty,
     reports_unfit,
 )
-from vswitchctl.features.lan.handover import MISSING_COPIES
+from vswitchctl.features.lan.handover import CUT_OFF_SUCCESSORS, MISSING_COPIES
 from vswitchctl.features.lan.inside_networks import (
     LINK_INPUTS,
     dead_links,
     find_lost_networks,
     flapping_links,
+    is_loss_mutual,
     unserved_gateways,
 )
 from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
@@ -135,6 +136,13 @@ def _awaited_copies(seat: Seat, snapshot: Snapshot) -> set[str]:
     return awaited
 
 
+def _awaits_successor(seat: Seat, state: UplinkElection, snapshot: Snapshot) -> bool:
+    """Return whether a maintenance must wait, because its handover could end the NAT connections."""
+    has_begun = seat.state(snapshot).standing is Standing.MAINTENANCE
+    may_begin = snapshot.fact(CUT_OFF_SUCCESSORS).get(seat.key) == ""
+    return bool(state.active & seat.outside) and not (has_begun or may_begin)
+
+
 def _awaits_peers(seat: Seat, snapshot: Snapshot) -> bool:
     """Return whether a silent peer may be alive, but sends its heartbeats in a VLAN that the uplink lacks."""
     reach = snapshot.fact(REACH).get(seat.key)
@@ -184,6 +192,7 @@ class Elector(PassWorker):
         REACH,
         STOPPED_STANDBYS,
         MISSING_COPIES,
+        CUT_OFF_SUCCESSORS,
         _sessions,
     )
 
@@ -327,19 +336,22 @@ class Elector(PassWorker):
         heard = seat.heard(snapshot)
         unserved = unserved_gateways(stored.topology, seat, state.lost)
         lacking = unserved & seat.outside
+        # A peer whose daemon is stopped cannot report its own loss, and would not take over either.
+        mutual = [network for network in state.lost if is_loss_mutual(stored.topology, seat, network)]
+        movable = unserved - unserved_gateways(stored.topology, seat, mutual)
         faulty = set(reach.isolated | (state.unfit & _awaited_copies(seat, snapshot)))
         is_comparing = timers.is_comparing(now, lacks_network=bool(lacking))
         for network in lacking:
             # If all hosts have lost the network, moving the gateway would not help. The active host thus
             # keeps it until a peer has stayed ready for a while. The changed standing makes the peers probe.
             is_kept = network in state.active and self._loop.host not in stored.maintenance
-            has_successor = _has_ready_peer(seat, network, state, heard)
+            has_successor = network in movable and _has_ready_peer(seat, network, state, heard)
             if not is_kept or (has_successor and not is_comparing):
                 faulty.add(network)
         unfit = timers.unfit(now, faulty) & seat.outside
         # The heartbeats have no bits for a gateway without NAT, so the uplink steps back as a whole.
         is_outdone = timers.is_outdone(
-            now, has_better_peer=_has_flawless_peer(seat, unserved - lacking, heard)
+            now, has_better_peer=_has_flawless_peer(seat, movable - lacking, heard)
         )
         standing = Standing.CUT_OFF if unfit or unserved else Standing.READY
         return replace(state, unfit=unfit, is_outdone=is_outdone, standing=standing)
@@ -355,7 +367,9 @@ class Elector(PassWorker):
         is_down = not seat.is_usable(snapshot) or (has_port and self._has_lost_switch(seat, snapshot))
         if is_down:
             state = replace(state, active=frozenset())
-        in_maintenance = self._loop.host in stored.maintenance
+        in_maintenance = self._loop.host in stored.maintenance and not _awaits_successor(
+            seat, state, snapshot
+        )
         # The peers leave out an uplink that the database calls failed, so they would not yield to it.
         is_left_out = any(seat.uplink.name in link for link in stored.recovered)
         is_away = in_maintenance or is_down or is_left_out or seat.is_flapping(snapshot)

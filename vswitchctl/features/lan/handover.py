@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from vswitchctl.features.lan.election import describe_handicap
-from vswitchctl.features.lan.seats import Seat, list_seats, seats_by_network
+from vswitchctl.features.lan.seats import Seat, SeatKey, list_seats, seats_by_network
 from vswitchctl.model.state.gateways import Standing
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Fact, Snapshot
@@ -21,6 +21,11 @@ MISSING_COPIES: Final = Fact[Mapping[tuple[str, str], bool]](
     "the topologies and outside networks whose NAT connections this standby host has not copied", {}
 )
 """The value is true if the attempts have failed for longer than a restart of a daemon would explain."""
+
+CUT_OFF_SUCCESSORS: Final = Fact[Mapping[SeatKey, str]](
+    "the hosts that would take over NAT for a maintenance, but cannot copy its connections", {}
+)
+"""An uplink begins its handover only when it is listed with an empty name."""
 
 
 class RemainingGateway(NamedTuple):
@@ -65,6 +70,8 @@ def _outlook(seat: Seat | None, network: str, snapshot: Snapshot) -> tuple[bool,
         return False, "no other host can run it"
     state = seat.state(snapshot)
     if state.standing is not Standing.MAINTENANCE:
+        if host := snapshot.fact(CUT_OFF_SUCCESSORS).get(seat.key):
+            return False, f"host {host} cannot copy the NAT connections until its management network works"
         return True, "the handover has not begun"
     contest = seat.contests[network]
     best = seat.ranking(network, snapshot)[0]

@@ -76,13 +76,21 @@ def _is_lost(stored: Stored, seat: Seat, network: str, reach: Reach, failed: Fai
         failed |= {failed_in_network(uplink.name, network)}
     elif network in reach.lost:
         return True  # Until the database records the failure, the paths use the VLAN instead of a detour.
+    if _reached_hosts(topology, seat, network, failed):
+        return False
+    return bool(_reached_hosts(topology, seat, network, NONE_FAILED))
+
+
+def _reached_hosts(topology: Topology, seat: Seat, network: str, failed: FailedLinks) -> set[str]:
     places = placement(topology)
+    switches = joined_switches(topology, failed, network, seat.uplink.port.bridge)
+    return {places.get(switch, "") for switch in switches} - {"", seat.uplink.host}
 
-    def reaches_other_host(without: FailedLinks) -> bool:
-        switches = joined_switches(topology, without, network, bridge)
-        return any(places.get(switch) not in (None, "", uplink.host) for switch in switches)
 
-    return not reaches_other_host(failed) and reaches_other_host(NONE_FAILED)
+def is_loss_mutual(topology: Topology, seat: Seat, network: str) -> bool:
+    """Check whether a lost network has only one other host, which must then have lost it too."""
+    others = _reached_hosts(infrastructure(topology), seat, network, NONE_FAILED)
+    return len(others) == 1 and is_used_elsewhere(topology, network, others.pop())
 
 
 def unserved_gateways(topology: Topology, seat: Seat, lost: Collection[str]) -> frozenset[str]:

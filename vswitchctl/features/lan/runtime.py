@@ -16,6 +16,7 @@ from vswitchctl.features.lan.role_changes import RoleChanges
 from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
+from vswitchctl.features.lan.successor_check import SuccessorCheck
 from vswitchctl.model.state.gateways import LISTEN_FIRST
 from vswitchctl.reconcile.announcer import AnnouncementSource
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
@@ -26,6 +27,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
     yield Elector(context.loop, context.state_dir)
     yield PeerProber(context.loop, context.state_dir)
     yield StoppedStandbys(context.loop, partial(may_take_over, context.peers))
+    yield SuccessorCheck(context.loop, context.peers)
     yield RoleChanges(context.loop, context.record_event)
 
 
