@@ -167,6 +167,7 @@ class Loop:
         self._last_intent: Intent = {}
         self._edited_while_stopped = frozenset[str]()
         self._step = PassStep()
+        self._changed_at = 0.0
         self._pass = Pass()
         self._hanging: Pass | None = None
         """The result to report while the reconcile loop hangs: its last result, marked as outdated."""
@@ -532,7 +533,9 @@ class Loop:
     def _publish(self, done: Pass) -> None:
         with self._wake:
             changes = self._step.total + done.changes
-            self._pass = replace(done, number=self._pass.number + 1, changes=changes)
+            self._pass = replace(
+                done, number=self._pass.number + 1, changes=changes, changed_at=self._changed_at
+            )
             self._hanging = None
             self._step = PassStep()
             self._wake.notify_all()
@@ -550,5 +553,7 @@ class Loop:
     def _advance(self, count: int) -> None:
         self.lock.progress()
         with self._wake:
+            if count and not self._step.done:
+                self._changed_at = time.time()
             self._step = PassStep(self._step.done + count, self._step.total, self._step.name)
             self._wake.notify_all()

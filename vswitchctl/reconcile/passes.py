@@ -151,6 +151,8 @@ class Pass:
     """The `StoredView` of each of these topologies."""
     edited_while_stopped: frozenset[str] = frozenset()
     """The topologies of which an earlier daemon last reported another generation than this one first saw."""
+    changed_at: float = 0.0
+    """The Unix time at which this pass, or else the last one with changes, had made its first change."""
 
 
 class Watcher:

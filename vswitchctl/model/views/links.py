@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from pydantic import Field
 
 from vswitchctl.model.views.common import View
@@ -16,4 +18,8 @@ class LinkHoldView(View):
     splits: tuple[str, ...] = Field(
         (),
         description="The networks that have no other path, so that the hold cuts or would cut their traffic.",
+    )
+    held_at: datetime | None = Field(
+        None,
+        description="When this request took the link down. Null unless it ends on the answering host.",
     )
