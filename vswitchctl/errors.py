@@ -11,6 +11,7 @@ from typing import ClassVar
 
 __all__ = [
     "Aborted",
+    "AppFailed",
     "ApplyError",
     "Conflict",
     "Forbidden",
@@ -70,6 +71,10 @@ class Forbidden(UserError):
 
 class Aborted(UserError):
     """The user cancelled the operation before it finished, and nothing has changed."""
+
+
+class AppFailed(UserError):
+    """An OpenFlow app that the Python client runs has raised an exception, hangs or has ended."""
 
 
 class RetryableError(VswitchctlError):

@@ -133,7 +133,7 @@ def test_a_flow_names_its_line(stack: Stack, tmp_path: Path, version: str, own: 
         text = stack.cli("trace", "h0", "h1")
         assert f"s1, table 0, priority 2: ICMP → flood ({called(2)})" in text
         assert "5mbit at the narrowest link" in text
-        assert "ARP is a separate packet" in text
+        assert "ARP" not in text
         arp = trace(stack, packet="arp")
         assert arp["delivered"]
         assert "arp_tpa=10.0.0.2" in arp["forth"]["packet"]
@@ -164,7 +164,6 @@ def test_the_web_ui_shows_the_lines(stack: Stack, browser: Browser, tmp_path: Pa
         with page_of(browser, stack) as page:
             show(page, "path?from=sdn/h0&to=sdn/h1&protocol=udp&port=3")
             expect(page.locator(".stage.stops")).to_contain_text(f"out by port 9 ({called(3)})")
-            expect(page.locator(".stages")).to_contain_text("ARP is a separate packet")
             show(page, "flows?bridge=s0")
             expect(rows(page, "Flows").filter(has_text="out by port 9")).to_contain_text(called(3))
 
@@ -179,8 +178,7 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     assert "from the address 10.0.0.2 instead of 10.0.0.9" in trace(stack, **request)["sentence"]
     stack.ofctl("add-flow", "s0", "tcp,in_port=2,actions=mod_nw_src:10.0.0.9,1")
     assert trace(stack, **request)["sentence"] == "h0:eth0 reaches h1:eth0; the reply comes back"
-    with stack.http() as http:
-        assert "ping first" in http.post("/trace", json={"source": "h0", "to": "10.0.0.9"}).text
+    assert "ARP request of h0:eth0 for 10.0.0.9 may be lost" in trace(stack, to="10.0.0.9")["sentence"]
     run("ip", "-n", "h0", "neigh", "add", "10.0.0.9", "lladdr", mac(8), "dev", "eth0", "nud", "stale")
     assert f"dl_dst={mac(8)}" in trace(stack, to="10.0.0.9")["forth"]["packet"]
     for rewrite, mismatch in {

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import socket
 from collections import Counter
@@ -18,8 +17,8 @@ import yaml
 
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios import random_flows as made
+from tests.support.scenarios.uncached_switch import UncachedSwitch
 from tests.support.traffic import frames
-from tests.support.waiting import until
 
 TTL = 14
 EXPIRED = 100
@@ -40,34 +39,17 @@ class Real(NamedTuple):
     has_circled: bool
 
 
-class Network:
+class Network(UncachedSwitch):
     """Sends a packet, and finds out what has happened to it without asking the daemon."""
 
     def __init__(self, stack: Stack, cleanup: ExitStack) -> None:
-        (self._control,) = stack.rundir.glob("ovs-vswitchd*.ctl")
-        # A packet that hits the flow cache is counted late, so the cache stays empty.
-        stack.vsctl("set", "Open_vSwitch", ".", "other_config:flow-limit=0")
-        cleanup.callback(stack.vsctl, "remove", "Open_vSwitch", ".", "other_config", "flow-limit")
-        until(lambda: "(limit 0)" in self.appctl("upcall/show"), "the switch caches no flows")
-        self.appctl("revalidator/purge")
+        super().__init__(stack, cleanup)
         self._hosts = [cleanup.enter_context(frames.packet_socket(f"h{n}", "eth0")) for n in range(made.SIZE)]
         self._servers = {}
         for number, port in product(range(made.SIZE), made.PORTS):
             server = cleanup.enter_context(frames.socket_in(f"h{number}", socket.AF_INET, socket.SOCK_DGRAM))
             server.bind((made.address(number), port))
             self._servers[number, port] = server
-
-    def appctl(self, command: str, *arguments: str) -> str:
-        """Use a new connection, because the switch reads its ports before it accepts one."""
-        with socket.socket(socket.AF_UNIX) as control:
-            control.connect(str(self._control))
-            control.sendall(json.dumps({"id": 0, "method": command, "params": arguments}).encode())
-            reply = b""
-            while not reply.endswith(b"}"):
-                data = control.recv(1 << 16)
-                assert data, "the switch has ended"
-                reply += data
-        return json.loads(reply)["result"]
 
     def count(self) -> Counter[tuple[str, str, int, str]]:
         counts = Counter[tuple[str, str, int, str]]()
@@ -76,18 +58,11 @@ class Network:
                 counts[bridge, table or "0", int(priority), rest] = int(packets)
         return counts
 
-    def _settle(self) -> None:
-        """Wait until the switch receives no further copy."""
-        seen: list[str] = []
-        while len(seen) < 4 or seen[-1] != seen[-4]:
-            (received,) = re.findall(r"packets received: (\d+)", self.appctl("dpif-netdev/pmd-stats-show"))
-            seen.append(received)
-
     def send(self, source: int, to: int, port: int) -> Real:
         before = self.count()
         ends = made.mac(source), made.mac(to), made.address(source), made.address(to)
         self._hosts[source].send(frames.ipv4(*ends, 17, frames.udp(50000, port, b"traced"), TTL))
-        self._settle()
+        self.settle()
         risen = self.count() - before
         is_delivered = False
         for (number, _), server in self._servers.items():

@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import cast
 
+import os_ken
 import ovs.db.idl
 from os_ken import exception
 from os_ken.base import app_manager
@@ -53,7 +54,9 @@ class _Aliases(MetaPathFinder, Loader):
 
     def exec_module(self, module: ModuleType) -> None:
         real_name = cast(ModuleSpec, module.__spec__).loader_state
-        sys.modules[module.__name__] = import_module(real_name)
+        real = sys.modules[module.__name__] = import_module(real_name)
+        if speaker := vars(real).get("OSKenBGPSpeaker"):
+            vars(real)["RyuBGPSpeaker"] = speaker
 
 
 class MissingPart(ImportError):
@@ -62,6 +65,8 @@ class MissingPart(ImportError):
 
 def install(folders: Sequence[str]) -> None:
     """Let apps import `ryu`. `folders` may hold sample apps of Ryu, such as rest_router.py."""
+    os_ken.version = "4.34"  # This was the last release of Ryu.
+    os_ken.version_info = (4, 34)
     app_manager.RyuApp = app_manager.OSKenApp
     exception.RyuException = exception.OSKenException
     # `ryu.lib.ovs` converts values with this function, which ovs 4.0 lacks. A UUID can stand for its row.

@@ -26,6 +26,7 @@ class Options(NamedTuple):
     """The address of the controller of each applied bridge on this host, as far as the daemon has told."""
     ovs_remote: str
     """The database of Open vSwitch that has these bridges."""
+    clear_tables: bool = False
 
 
 def is_file_name(app: str) -> bool:

@@ -11,12 +11,20 @@ from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.ofp_handler import OFPHandler
 from os_ken.lib import hub
 
-from vswitchctl.app_runner import addresses, app_errors, applied_bridges, cached_drops, shutdown, web_server
+from vswitchctl.app_runner import (
+    addresses,
+    app_errors,
+    applied_bridges,
+    cached_drops,
+    empty_tables,
+    shutdown,
+    web_server,
+)
 from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
 from vswitchctl.app_runner.readiness import report_if_asked
-from vswitchctl.app_runner.sent_messages import SentMessages
+from vswitchctl.app_runner.record.recorder import Recorder
 from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
 from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
@@ -56,11 +64,14 @@ def _run(manager: AppManager, options: Options) -> None:
     applied_bridges.call_in(options, served)
     # The handler's own `start` would listen on TCP on all addresses.
     OFPHandler.start = OSKenApp.start
+    recorder = Recorder(manager)
     contexts = manager.create_contexts()
     manager.instantiate_apps(**contexts)
     check_values()
     cached_drops.clear_on_connection()
-    SentMessages().install(served)
+    if options.clear_tables:
+        empty_tables.clear_on_first_connection()
+    recorder.serve(served)
     web_server.serve(web_socket, contexts.values())
     for address in served:
         if address.startswith("tcp:"):

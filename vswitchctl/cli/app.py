@@ -51,6 +51,13 @@ def run(
     observe_links: Annotated[
         bool, typer.Option("--observe-links", help="Discover the links between the bridges with LLDP.")
     ] = False,
+    clear_tables: Annotated[
+        bool,
+        typer.Option(
+            "--clear-tables",
+            help="Delete the flows, groups and meters of each bridge when it first connects.",
+        ),
+    ] = False,
     wsapi_port: Annotated[
         int | None,
         typer.Option(
@@ -101,7 +108,9 @@ def run(
     flags_file = str(user_flags.absolute()) if user_flags else ""
     samples = str(_find_samples(ryu_source)) if ryu_source else ""
     bridges, ovs_remote = _find_bridges(ctx)
-    become_manager(Options(apps, settings, flags_file, samples, address, *tls_files, bridges, ovs_remote))
+    become_manager(
+        Options(apps, settings, flags_file, samples, address, *tls_files, bridges, ovs_remote, clear_tables)
+    )
 
 
 def _find_bridges(ctx: typer.Context) -> tuple[dict[str, str], str]:

@@ -23,7 +23,7 @@ from vswitchctl.cli.common.output import (
     print_views,
 )
 from vswitchctl.errors import UserError
-from vswitchctl.runtime.app_lines import describe_lines
+from vswitchctl.runtime.app_lines import EARLIER_RUN, describe_lines
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -276,6 +276,8 @@ def _format_flow(view: FlowView) -> str:
 
 def _format_origin(view: FlowView) -> str:
     """Describe the topology object that a flow implements, such as 'shop/acls/web rule 3 (web.yaml:31)'."""
+    if view.earlier_run:
+        return EARLIER_RUN
     rule = f" rule {view.rule}" if view.rule else ""
     source = f" ({view.source})" if view.source else ""
     return describe_lines(view.installed_by) or f"{view.entity or view.cookie}{rule}{source}"

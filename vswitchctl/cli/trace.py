@@ -222,8 +222,8 @@ def trace(
         print_flows(view)
     else:
         print_stages(view)
-    last_path = view.back or view.forth  # `back` is the path of the reply, if one was traced.
-    if last_path.verdict == "unknown":
+    last_path = view.obstacle or view.back or view.forth
+    if view.uncertain or last_path.verdict == "unknown":
         raise typer.Exit(1)
     if not view.delivered:
         raise typer.Exit(EXIT_BLOCKED)

@@ -36,11 +36,15 @@ def print_stages(view: TraceView) -> None:
 
     The stages of the reply packet are listed only if the reply does not arrive.
     """
+    if view.obstacle is not None:
+        lines = [*map(_stage_line, view.obstacle.stages), *_path_lines(view.obstacle)]
+        print_lines((*lines, *_hint_lines(view), "", view.sentence))
+        return
     lines = [_stage_line(stage) for stage in view.forth.stages]
     lines += _path_lines(view.forth)
     if view.back is not None and view.back.verdict == "delivered":
         translations = "".join(f"; {stage.text}" for stage in view.back.stages if stage.kind == "nat")
-        if view.back.note:  # The flows of a controller need not be symmetric.
+        if any(hop.table.isdecimal() for hop in view.back.hops):  # A controller need not be symmetric.
             lines += [_line("reply", stage.text) for stage in view.back.stages if stage.kind == "switch"]
         sender = "the host" if view.from_host else view.source
         lines.append(_line("reply", f"the reply reaches {sender}{translations}"))
@@ -50,7 +54,11 @@ def print_stages(view: TraceView) -> None:
     lines += [_line(label, text) for label, text in describe_prediction(view)]
     if view.forth.note:
         lines.append(_line("note", view.forth.note))
-    print_lines((*lines, *_history_lines(view), "", view.sentence))
+    print_lines((*lines, *_hint_lines(view), *_history_lines(view), "", view.sentence))
+
+
+def _hint_lines(view: TraceView) -> list[str]:
+    return [_line("hint", hint) for hint in view.hints]
 
 
 def _history_lines(view: TraceView) -> list[str]:
@@ -84,9 +92,9 @@ def _line(label: str, text: str) -> str:
 def print_flows(view: TraceView) -> None:
     """Print whether a traced packet arrives, and the OpenFlow flows that the packet and its reply match."""
     print_text(view.sentence)
-    for line in _history_lines(view):
+    for line in (*_hint_lines(view), *_history_lines(view)):
         print_text(line)
-    for title, way in (("request", view.forth), ("reply", view.back)):
+    for title, way in (("request", view.forth), ("reply", view.back), ("also needed", view.obstacle)):
         if way is not None and way.hops:
             _print_path(title, way)
 
@@ -98,7 +106,7 @@ def _print_path(title: str, way: Way) -> None:
     for number, hop in enumerate(way.hops):
         has_decided = number == way.decided
         is_last = number == len(way.hops) - 1
-        if hop.match or has_decided or is_last or hop.table.isdecimal():
+        if hop.match or has_decided or is_last or hop.table.isdecimal() or hop.installed_by:
             mark = "►" if has_decided else ""
             rows.append((mark, hop.bridge, hop.table, hop.words, _format_origin(hop)))
     rows += [("copy", hop.bridge, hop.table, hop.words, _format_origin(hop)) for hop in way.other_hops]
@@ -109,4 +117,4 @@ def _format_origin(hop: Hop) -> str:
     """Return the origin of a flow, such as 'web-acl/acls/web rule 3 (web.yaml:31)'."""
     rule = f"rule {hop.rule}" if hop.rule else ""
     source = f"({hop.source})" if hop.source else ""
-    return " ".join(part for part in (hop.entity, rule, source, describe_lines(hop.installed_by)) if part)
+    return " ".join(part for part in (hop.entity, rule, source, describe_lines(hop.origin)) if part)

@@ -41,23 +41,30 @@ class Handling:
     - `unknown` is the datapath action at which the parser has stopped, if any.
     - `hashes` is the number of hashes that its select groups tell apart.
     - `copies` has the datapath port and the headers of each copy that leaves.
+    - `to_controller` has the headers of the copy that goes to the controller, if any.
+    - `examined` has the fields of the megaflow, which are all that can have mattered.
     """
 
     steps: list[TraceStep]
     hashes: int
     drop_reason: str
     copies: list[tuple[int, dict[str, str]]] = field(default_factory=list)
-    to_controller: bool = False
+    to_controller: dict[str, str] = field(default_factory=dict)
+    examined: set[str] = field(default_factory=set)
     unknown: str = ""
 
 
-def parse_handling(bridge: str, text: str) -> Handling:
+def parse_handling(bridge: str, text: str, packet_out: TraceStep | None = None) -> Handling:
+    """Parse a trace. In that of a packet-out, the actions before any lookup go to the given step."""
     hash_mask = _HASH_MASK.search(text)
     reasons = (reason for remark, reason in _REASONS.items() if remark in text)
     handling = Handling(
-        steps=_parse_lookups(bridge, text) or [TraceStep(bridge, 0, "", None, 0, ())],
+        steps=_parse_lookups(bridge, text, packet_out) or [TraceStep(bridge, 0, "", None, 0, ())],
         hashes=min(int(hash_mask[1], 0) + 1, _MAX_HASHES) if hash_mask else 1,
-        drop_reason=next(reasons, "the flow sends the packet to no link"),
+        drop_reason=next(
+            reasons, f"the {'packet-out' if packet_out else 'flow'} sends the packet to no link"
+        ),
+        examined=set(headers(text_after("Megaflow: ", text) or "")),
     )
     first = handling.steps[0]
     if first.priority is not None and not first.actions:  # OFPPC_NO_RECV skips them without a remark.
@@ -68,8 +75,11 @@ def parse_handling(bridge: str, text: str) -> Handling:
     return handling
 
 
-def _parse_lookups(bridge: str, text: str) -> list[TraceStep]:
+def _parse_lookups(bridge: str, text: str, packet_out: TraceStep | None) -> list[TraceStep]:
     steps: list[TraceStep] = []
+    if packet_out:
+        steps.append(packet_out)
+        text = text.partition("---\n")[2]  # The name of the bridge is underlined.
     step_by_indent: dict[int, int] = {}
     for line in text.partition("\nFinal flow:")[0].splitlines():
         action = line.strip()
@@ -94,7 +104,7 @@ def _execute(handling: Handling, actions: str, fields: dict[str, str]) -> None:
         elif action.startswith("clone("):
             _execute(handling, action.removeprefix("clone(").removesuffix(")"), fields)
         elif action.startswith(("userspace(", "sample(")) and "controller(" in action:
-            handling.to_controller = True
+            handling.to_controller = fields
         elif rewritten := _rewrite(action, fields):
             fields = rewritten
         elif not _WITHOUT_EFFECT.match(action):

@@ -1,4 +1,4 @@
-"""Name the socket on which `app run` lists the lines that have sent its flows, and format such lines."""
+"""Name the socket on which `app run` reports what its apps have done, and format their lines."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from vswitchctl.runtime.time_scale import scaled
 
 TIMEOUT = scaled(2.0)
 
+EARLIER_RUN = "older than the running app"
+
 
 def socket_name(controller: str) -> str:
-    """Return the abstract Unix socket on which the apps at a controller's address list their flows."""
+    """Return the abstract Unix socket on which the apps at a controller's address answer questions."""
     return f"\0vswitchctl-app-{hashlib.sha256(controller.encode()).hexdigest()}"
 
 

@@ -3,37 +3,34 @@
 from __future__ import annotations
 
 import logging
-import socket
 import time
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
-from typing import NamedTuple
-
-from pydantic import TypeAdapter
+from typing import Any, NamedTuple, TypeVar
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.would_match import MaskedValue, known_fields
+from vswitchctl.drivers.app_socket import ask_app
 from vswitchctl.drivers.openflow.flow_mods import FlowMod, decode_flow_mod
 from vswitchctl.drivers.openflow.session import PROTOCOL_ERRORS
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.controllers import UNIX
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.pipeline.field_catalog import ALL_BY_HEADER
-from vswitchctl.runtime.app_lines import TIMEOUT, socket_name
+from vswitchctl.pipeline.field_catalog import ALL_BY_HEADER, ALL_FIELDS
+from vswitchctl.runtime.app_lines import TIMEOUT
+from vswitchctl.runtime.app_record import Lines, NotedFlow
 from vswitchctl.runtime.logs import about
-from vswitchctl.runtime.socket_peer import peer_uid
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.controllers import controlled_bridges
 
 LOG = logging.getLogger(__name__)
 
 MAX_DELAY = TIMEOUT
 """A flow that was added more than this many seconds after a message stems from another program."""
-MAX_REPLY_BYTES = 64 << 20
 
 Match = frozenset[tuple[str, MaskedValue]]
-Noted = list[tuple[float, str, tuple[str, ...]]]
+Noted = list[NotedFlow]
+T = TypeVar("T")
 
 
 class _Sent(NamedTuple):
@@ -59,6 +56,17 @@ def normal_match(text: str) -> Match:
     return frozenset(fields.items())
 
 
+def exact_values(match: Match) -> list[bytes]:
+    """Return the bytes that a match contains in every version of OpenFlow, the longest first."""
+    values = []
+    for name, (value, mask) in match:
+        if name.endswith(("_src", "_dst", "_spa", "_tpa")) and name in ALL_FIELDS:
+            length = ALL_FIELDS[name].length
+            whole_bytes = length - len(mask.to_bytes(length).lstrip(b"\xff"))
+            values.append(value.to_bytes(length)[:whole_bytes])
+    return sorted(values, key=len, reverse=True)
+
+
 class AppLines:
     """Adds the lines to the flows of one query. Create it just before the flows are read."""
 
@@ -68,70 +76,100 @@ class AppLines:
         self._read_at = time.monotonic()
         self._indexes: dict[str, _Index] = {}
         self._silent = set[str]()
+        self._answers: dict[tuple[object, ...], Any] = {}
 
     def add_to(self, flow: FlowView) -> FlowView:
         if flow.bridge not in self._names.controlled:
             return flow
         if flow.bridge not in self._indexes:
             self._indexes[flow.bridge] = _build_index(self._read(flow.bridge))
-        index = self._indexes[flow.bridge]
-        if not index:
-            return flow
-        match = normal_match(flow.match)
-        modifications = [sent for sent in index[None] if _is_within(match, sent.match)]
-        earliest = self._read_at - flow.age - MAX_DELAY
-        for sent in sorted(index[flow.priority, match] + modifications, reverse=True):
-            if sent.time >= earliest and _results_in(sent.request, flow):
-                return flow.model_copy(update={"installed_by": sent.lines})
+        return self._with_origin(flow, self._indexes[flow.bridge], self._read_at)
+
+    def add_to_single(self, flow: FlowView, read_at: float) -> FlowView:
+        """Do the same as `add_to`, but fetch only the messages that resemble this flow."""
+        return self._with_origin(flow, self._index_similar(flow), read_at)
+
+    def find_replaced(self, flow: FlowView) -> Lines:
+        """Return other lines that have sent different actions for the match and the priority of a flow."""
+        same_place = self._index_similar(flow)[flow.priority, normal_match(flow.match)]
+        is_older = False
+        for sent in sorted(same_place, reverse=True):
+            if sent.lines == flow.installed_by:
+                is_older = True
+            elif is_older and sent.request.table == flow.table_id and sent.request.actions != flow.actions:
+                return sent.lines
+        return ()
+
+    def _index_similar(self, flow: FlowView) -> _Index:
+        values = tuple(value.hex() for value in exact_values(normal_match(flow.match)))
+        return _build_index(self.ask_about(flow.bridge, Noted, "flows", flow.priority, values) or [])
+
+    def _with_origin(self, flow: FlowView, index: _Index, read_at: float) -> FlowView:
+        added_at = read_at - flow.age
+        if index:
+            match = normal_match(flow.match)
+            modifications = [sent for sent in index[None] if _is_within(match, sent.match)]
+            for sent in sorted(index[flow.priority, match] + modifications, reverse=True):
+                if sent.time >= added_at - MAX_DELAY and _results_in(sent.request, flow):
+                    return flow.model_copy(update={"installed_by": sent.lines})
+        started = self.started(flow.bridge)
+        if started is not None and added_at < started:
+            return flow.model_copy(update={"earlier_run": True})
         return flow
 
     def _read(self, bridge: str) -> Noted:
-        owner = self._names.bridge(bridge).owner
-        topology = self._names.topology(owner.topology).topology
+        return self.ask_about(bridge, Noted, "flows") or []
+
+    def started(self, bridge: str) -> float | None:
+        """Return when `app run` has started, or None unless it runs the controller of a local bridge."""
+        return self.ask(bridge, float, "started")
+
+    def ask_about(self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
+        """Ask a question whose first argument is the datapath ID of the bridge."""
+        if bridge not in self._names.bridges:
+            return None
+        return self.ask(bridge, kind, subject, self._datapath_id(bridge) or 0, *arguments)
+
+    def ask(self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
+        """Ask the apps of a bridge, at most once for each question. Return None if they do not answer."""
+        spec = self._names.bridges.get(bridge)
+        if spec is None:
+            return None
+        topology = self._names.topology(spec.owner.topology).topology
         controller = controlled_bridges(topology)[bridge].controller or ""
-        if controller not in self._silent:
+        question = controller, subject, *arguments
+        if question not in self._answers and controller not in self._silent:
             try:
-                return _ask(controller, self._datapath_id(bridge) or 0)
+                self._answers[question] = ask_app(controller, kind, subject, *arguments)
             except ConnectionRefusedError:  # The controller is not `app run`, or has ended.
-                pass
+                self._silent.add(controller)
             except (OSError, ValueError) as error:
+                self._silent.add(controller)
                 LOG.warning(
-                    "cannot ask the apps at %s for the lines of their flows: %s",
+                    "cannot ask the apps at %s for their lines: %s",
                     controller,
                     error,
-                    extra=about(owner),
+                    extra=about(spec.owner),
                 )
-        self._silent.add(controller)
-        return []
-
-
-def _ask(controller: str, dpid: int) -> Noted:
-    deadline = time.monotonic() + TIMEOUT
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(TIMEOUT)
-        connection.connect(socket_name(controller))
-        # Any user can take an abstract socket, as well as the port of a controller with plain TCP.
-        owner = Path(controller.removeprefix(UNIX)).stat().st_uid if controller.startswith(UNIX) else 0
-        if peer_uid(connection) != owner and not controller.startswith("tcp:"):
-            raise PermissionError("another user answers")
-        connection.sendall(dpid.to_bytes(8))
-        reply = bytearray()
-        while data := connection.recv(1 << 20):
-            reply += data
-            if len(reply) > MAX_REPLY_BYTES or time.monotonic() > deadline:
-                raise TimeoutError("the reply does not end")
-    return TypeAdapter(Noted).validate_json(reply)
+        return self._answers.get(question)
 
 
 def _build_index(noted: Noted) -> _Index:
     index: _Index = defaultdict(list)
     for sent_at, data, lines in noted:
-        with suppress(*PROTOCOL_ERRORS):  # The switch has rejected such a message too.
-            if request := decode_flow_mod(bytes.fromhex(data)):
-                match = normal_match(request.match)
-                key = (request.priority, match) if request.is_strict else None
-                index[key].append(_Sent(sent_at, lines, request, match))
+        if decoded := _decode(data):
+            request, match = decoded
+            key = (request.priority, match) if request.is_strict else None
+            index[key].append(_Sent(sent_at, lines, request, match))
     return index
+
+
+@function_cache(maxsize=4096)
+def _decode(data: str) -> tuple[FlowMod, Match] | None:
+    with suppress(*PROTOCOL_ERRORS):  # The switch has rejected such a message too.
+        if request := decode_flow_mod(bytes.fromhex(data)):
+            return request, normal_match(request.match)
+    return None
 
 
 def _is_within(match: Match, wider: Match) -> bool:

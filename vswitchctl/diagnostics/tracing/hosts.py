@@ -16,6 +16,7 @@ from typing import TypeVar
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.app_lines import normal_match
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.controlled.apps import Apps
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
@@ -27,7 +28,6 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.connections import MacView
-from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.switch_stats import PortCountersView
@@ -62,13 +62,13 @@ class Hosts:
         peers: Peers | None,
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
-        flows: Callable[[FlowQuery], Iterable[FlowView]] | None = None,
+        apps: Apps | None = None,
         ports: Callable[[str], Iterable[PortCountersView]] = lambda _: (),
     ) -> None:
         """Initialise the client with the local host's bridges. Remote bridges are loaded on demand.
 
-        `whole` is a function that reads the topologies of all hosts. `flows` and `ports` read the local
-        switch. Without `flows`, a trace does not enter the bridges of a controller.
+        `whole` is a function that reads the topologies of all hosts. `apps` and `ports` read the local
+        switch. Without `apps`, a trace does not enter the bridges of a controller.
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
@@ -82,11 +82,11 @@ class Hosts:
         self._appctl = appctl
         self._peers = peers
         self._read_all_topologies = whole
-        self._flows = flows
+        self._apps = apps
         self._ports = ports
         self._down_ports: dict[str, set[int]] = {}
         self._datapath_ports: dict[str, Ports] = {}
-        self._app_lines: dict[TraceStep, tuple[str, ...]] = {}
+        self._flow_of: dict[TraceStep, FlowView | None] = {}
         self._lock = Lock()
         self._loaded_hosts: set[tuple[str, str]] = set()
         self._remote_host_by_bridge: dict[str, str] = {}
@@ -120,7 +120,7 @@ class Hosts:
     def datapath_ports(self, bridge: str) -> dict[int, int]:
         """Map the datapath ports of a controller's bridge to OpenFlow ports, if a trace may enter it."""
         host = self.host_of(bridge)
-        if host not in self._datapath_ports and self._flows is not None:
+        if host not in self._datapath_ports and self._apps is not None:
             self._datapath_ports[host] = parse_ports(self.appctl(bridge, "dpif/show"))
         ports = self._datapath_ports.get(host, {})
         return {number: port for (_, number), (owner, _, port) in ports.items() if owner == bridge}
@@ -138,17 +138,26 @@ class Hosts:
             self._down_ports[bridge] = {view.number for view in ports if view.down}
         return port in self._down_ports[bridge]
 
-    def installed_by(self, step: TraceStep) -> tuple[str, ...]:
-        """Return the lines of the app that has installed the flow of a step, if they are known."""
-        if step not in self._app_lines:
-            self._app_lines[step] = ()
+    @property
+    def apps(self) -> Apps:
+        assert self._apps is not None  # noqa: S101 - Without them, no trace enters a controller's bridge.
+        return self._apps
+
+    def may_enter(self, bridge: str) -> bool:
+        """Check whether a bridge has a controller, and the trace may follow its flows."""
+        return bridge in self.names.controlled and bool(self.datapath_ports(bridge))
+
+    def flow_of(self, step: TraceStep) -> FlowView | None:
+        """Return the flow of a step on a controller's bridge, with the lines that have installed it."""
+        if step not in self._flow_of and step.priority is not None:
+            self._flow_of[step] = None
+            wanted = step.priority, normal_match(step.match)
             with suppress(UserError):  # The match has a field that a flow query does not know.
                 for flow in self._overlapping_flows(step):
-                    if flow.priority == step.priority and normal_match(flow.match) == normal_match(
-                        step.match
-                    ):
-                        self._app_lines[step] = flow.installed_by
-        return self._app_lines[step]
+                    if (flow.priority, normal_match(flow.match)) == wanted:
+                        self._flow_of[step] = flow
+                        break
+        return self._flow_of.get(step)
 
     def _overlapping_flows(self, step: TraceStep) -> Iterable[FlowView]:
         table = str(step.table)
@@ -156,7 +165,7 @@ class Hosts:
         if host := self.host_of(step.bridge):
             query = ("bridge", step.bridge), ("table", table), *(("match", match) for match in matches)
             return self._request_views(host, "/flows", FlowView, query=query)
-        return self._flows(FlowQuery(step.bridge, table, match=matches)) if self._flows else ()
+        return self.apps.similar_flows(step)
 
     def host_of(self, bridge: str) -> str:
         """Return the remote host that has the bridge, or '' if the bridge is local."""

@@ -12,6 +12,7 @@ from vswitchctl.diagnostics.tracing.portless_nat import Obstacle
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.trace_text import Output, TraceStep
+from vswitchctl.runtime.app_record import PacketIn
 
 NO_STEP = -1
 """The index that stands for no step, such as the parent of the first step."""
@@ -70,9 +71,15 @@ class Unanswered(NamedTuple):
 
 
 class Ending(IntEnum):
-    """The ways in which a copy ends on the bridge of a controller, the most telling first."""
+    """The ways in which a copy ends on the bridge of a controller, the most telling first.
+
+    A copy for the controller ends with RAISED, HANDLED or UNOBSERVED if `app run` can be asked about it.
+    """
 
     UNKNOWN = auto()
+    RAISED = auto()
+    HANDLED = auto()
+    UNOBSERVED = auto()
     CONTROLLER = auto()
     LOST = auto()
     LOOP = auto()
@@ -115,6 +122,8 @@ class Walk:
       and the entering packet, so that nothing takes their tables, registers or cookies for ours.
     - `stops` lists the copies that end on such bridges, and `forwarded` has the step, the next bridge and the
       packet of those that cross a link.
+    - `packet_ins` has what an app did with a real packet like the one that a step sends to it.
+    - `examined` has the fields that each bridge of a controller may have looked at.
     - `obstacle` is set if the path ends at a limit of NAT.
     - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
     """
@@ -141,6 +150,8 @@ class Walk:
     controlled: dict[int, TraceStep] = field(default_factory=dict)
     stops: list[Stop] = field(default_factory=list)
     forwarded: list[tuple[int, tuple[str, str]]] = field(default_factory=list)
+    packet_ins: dict[int, PacketIn] = field(default_factory=dict)
+    examined: dict[str, set[str]] = field(default_factory=dict)
     obstacle: Obstacle | None = None
     is_cut_off: bool = False
 

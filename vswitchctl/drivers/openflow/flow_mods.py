@@ -49,7 +49,7 @@ def decode_flow_mod(data: bytes) -> FlowMod | None:
         table = cookie_mask = 0
         parsed = parser10.OFPMatch.parse(data, ofp10.OFP_HEADER_SIZE)
         match = ",".join(_match_words(parsed))
-        actions = ",".join(_action_words(data[_HEAD_10.size :], parsed)) or "drop"
+        actions = ",".join(old_action_words(data[_HEAD_10.size :], parsed)) or "drop"
         if not parsed.wildcards:  # An exact match has the highest priority (OpenFlow 1.0.0 section 3.4).
             priority = 0xFFFF
     else:
@@ -95,7 +95,7 @@ def _match_words(match: Any) -> Iterator[str]:
             yield f"{name}={value}"
 
 
-def _action_words(data: bytes, match: Any) -> Iterator[str]:
+def old_action_words(data: bytes, match: Any) -> Iterator[str]:
     """Translate the actions of OpenFlow 1.0, as the functions encode_* in lib/ofp-actions.c do."""
     has_tag = not match.wildcards & ofp10.OFPFW_DL_VLAN and match.dl_vlan != ofp10.OFP_VLAN_NONE
     transport = _TRANSPORTS.get(match.nw_proto)

@@ -81,6 +81,9 @@ class FlowView(OnHost):
             "unless the app is running under `app run`."
         ),
     )
+    earlier_run: bool = Field(
+        False, description="True if the flow is older than the app that `app run` is running."
+    )
     packets: int = 0
     bytes: int = 0
     packets_per_second: float | None = Field(

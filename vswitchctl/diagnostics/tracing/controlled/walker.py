@@ -7,19 +7,33 @@ from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
+from vswitchctl.diagnostics.tracing.controlled.apps import PACKET_OUT, Origin
+from vswitchctl.diagnostics.tracing.controlled.packet_ins import (
+    Observation,
+    carry_over,
+    find_client_port,
+    find_observation,
+    read_packet_out,
+)
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.equal_paths import lookup_of
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import PendingTrace, Walker
 from vswitchctl.diagnostics.tracing.translations import TRANSLATED_FIELDS
 from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Ending, Exit, Stop, Walk
+from vswitchctl.errors import UserError
 from vswitchctl.pipeline.controller_trace import Handling, parse_handling
 from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.pipeline.trace_text import Output, TraceStep, flow_text
+from vswitchctl.runtime.app_record import Message
 from vswitchctl.runtime.differences import only_keys, without_keys
 
 ADDRESS_FIELDS = TRANSLATED_FIELDS | {"ipv6_src", "ipv6_dst"}
+
+_HASHED = 1 << 16
+"""A select group takes the hash 0 for a packet that has none yet."""
 
 _LOCAL = 0xFFFE
 """A flood includes the bridge's own port (OFPP_LOCAL), which leads to no endpoint."""
@@ -31,9 +45,11 @@ class ControllerWalker(Walker):
     def __init__(self, hosts: Hosts, source: Sender, *arguments: Any) -> None:
         super().__init__(hosts.appctl, hosts.names, *arguments)
         self._hosts = hosts
+        self._source_end = source.end
         self._topology = source.topology
         self._losses = Losses(hosts, source, self._walk, self._packet.size, self._packet.ip_version)
         self._runs: dict[tuple[str, frozenset[tuple[str, str]]], PendingTrace] = {}
+        self._replayed = set[float]()
 
     def _ends_at(self, bridge: str) -> bool:
         return bridge in self._names.controlled and not self._hosts.datapath_ports(bridge)
@@ -50,6 +66,12 @@ class ControllerWalker(Walker):
         if self._hosts.is_down(pending.bridge, int(parse_pairs(pending.flow)["in_port"])):
             self._stop(Ending.LOST, last, "the input port is down")
             return
+        self._follow_handling(pending, handling, last, parse_pairs(pending.flow)["in_port"])
+
+    def _follow_handling(self, pending: PendingTrace, handling: Handling, last: int, in_port: str) -> None:
+        self._walk.examined.setdefault(pending.bridge, set()).update(handling.examined)
+        if handling.to_controller or "tcp_flags" in handling.examined:
+            self._hosts.apps.may_read_flags = True
         ports = self._hosts.datapath_ports(pending.bridge)
         copies = [
             (ports.get(port, 0), fields) for port, fields in handling.copies if ports.get(port) != _LOCAL
@@ -59,9 +81,61 @@ class ControllerWalker(Walker):
         if handling.unknown:
             self._stop(Ending.UNKNOWN, last, f"the action {handling.unknown}")
         elif handling.to_controller:
-            self._stop(Ending.CONTROLLER, last)
+            self._follow_packet_in(pending, last, in_port, handling.to_controller)
         elif not copies:
             self._stop(Ending.DROPPED, last, handling.drop_reason)
+
+    def _follow_packet_in(
+        self, pending: PendingTrace, step: int, in_port: str, fields: dict[str, str]
+    ) -> None:
+        """Continue as the app did with the last real packet of this kind."""
+        apps = self._hosts.apps
+        if apps.record.started(pending.bridge) is None or not in_port.isdecimal():
+            self._stop(Ending.CONTROLLER, step)
+            return
+        seen = find_observation(apps, pending.bridge, int(in_port), fields, self._packet.assumed)
+        if seen is None:
+            self._stop(Ending.UNOBSERVED, step)
+            return
+        packet_in = seen.packet_in
+        is_repeated = packet_in.time in self._replayed
+        self._replayed.add(packet_in.time)
+        self._walk.packet_ins[step] = packet_in
+        apps.client_port = apps.client_port or find_client_port(seen, self._packet.assumed)
+        messages = () if is_repeated else packet_in.sent
+        followed = [self._follow_packet_out(pending, step, fields, seen, message) for message in messages]
+        if packet_in.exception:
+            self._stop(Ending.RAISED, step)
+        elif not any(followed) or any(
+            message.error and message.kind == "OFPPacketOut" for message in messages
+        ):
+            self._stop(Ending.HANDLED, step)
+
+    def _follow_packet_out(
+        self, pending: PendingTrace, step: int, fields: dict[str, str], seen: Observation, message: Message
+    ) -> bool:
+        """Follow a message if it is a packet-out with the traced packet, and return whether it is one."""
+        apps = self._hosts.apps
+        out = read_packet_out(message)
+        if out is None or out.damage:
+            return False
+        bridge = apps.bridge_with(message.dpid, pending.bridge)
+        sent = carry_over(fields, seen.fields, out.fields, may_answer=bool(self._packet.resolves))
+        if not bridge or sent is None:
+            return False
+        flow = flow_text(sent | {"in_port": out.in_port})
+        packet_hash = _HASHED | self._hashes.get(bridge, 0)
+        try:
+            text = self._appctl(
+                bridge, "ofproto/trace-packet-out", bridge, f"{flow},dp_hash={packet_hash:#x}", out.actions
+            )
+        except UserError:  # The actions have no text that Open vSwitch reads.
+            return False
+        handling = parse_handling(bridge, text, TraceStep(bridge, PACKET_OUT, flow, None, 0, ()))
+        apps.packet_outs[handling.steps[0]] = Origin(message.lines, apps.describe_age(seen.packet_in.time))
+        run = PendingTrace(bridge, pending.flow if bridge == pending.bridge else flow, None, step)
+        self._follow_handling(run, handling, self._record_lookups(run, handling), out.in_port)
+        return True
 
     def _stop(self, ending: Ending, step: int, reason: str = "") -> None:
         self._walk.stops.append(Stop(ending, step, reason))
@@ -95,15 +169,32 @@ class ControllerWalker(Walker):
     def _find_mismatch(self, end: str, fields: dict[str, str]) -> str:
         """Return the header for which an endpoint discards a frame, or ''."""
         mac = fields["dl_dst"]
-        is_multicast = int(mac[:2], 16) & 1
-        if not is_multicast and mac != self._topology.endpoint_mac(end):
+        # Linux takes no TCP from a multicast frame (tcp_v4_rcv in net/ipv4/tcp_ipv4.c).
+        is_for_all = int(mac[:2], 16) & 1 and "tcp_dst" not in fields
+        if not is_for_all and mac != self._topology.endpoint_mac(end):
             return f"the destination MAC address {mac}"
         if fields.get("dl_vlan", "0") != "0" and "dl_vlan" not in self._packet.fields:
             return f"the VLAN tag {fields['dl_vlan']}"
+        if self._packet.resolves and (mismatch := self._find_neighbour_mismatch(end, fields)):
+            return mismatch
         own = self._topology.endpoints()[end].bare_ips
         _, original = self._packet.addresses
         _, address = replace(self._packet, fields=fields).addresses
         return f"the destination address {address}" if original in own and address not in own else ""
+
+    def _find_neighbour_mismatch(self, end: str, fields: dict[str, str]) -> str:
+        """Return the header for which ARP or neighbour discovery does not serve its purpose, or ''."""
+        wanted = self._packet.resolves
+        if "icmp6" in fields and fields["nw_ttl"] != "255":  # RFC 4861 section 7.1
+            return f"the hop limit {fields['nw_ttl']}"
+        is_answer_traced = self._packet.announced[0] == wanted
+        if is_answer_traced or end == self._source_end:
+            address, _ = Packet(fields).announced
+            return "" if address == wanted else f"the sender address {address}"
+        if fields.get("arp_op") != "1" and fields.get("icmpv6_type") != "135":
+            return "the type of an answer"
+        target = fields.get("arp_tpa") or fields.get("nd_target")
+        return "" if target == wanted else f"the target address {target}"
 
     def _cross_link(self, exit_: Exit, bridge: str, fields: dict[str, str]) -> None:
         port = self._find_peer_port(Output(exit_.bridge, exit_.port, None, exit_.step), bridge)
@@ -132,7 +223,7 @@ def find_loop(walk: Walk) -> list[int]:
     senders = defaultdict[int, list[int]](list)
     for step, run in walk.forwarded:
         if run in step_of_run:
-            senders[step_of_run[run]].append(step)
+            senders[step_of_run[run]].append(step_of_run[lookup_of(walk, step)])
     try:
         TopologicalSorter(senders).prepare()
     except CycleError as error:

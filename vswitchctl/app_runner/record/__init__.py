@@ -1,0 +1,1 @@
+"""Record what the apps do, for their log, for traces and for the Python client."""

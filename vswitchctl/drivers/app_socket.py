@@ -1,0 +1,46 @@
+"""Ask `app run` what it has recorded. No question runs the code of an app."""
+
+from __future__ import annotations
+
+import json
+import socket
+import time
+from collections.abc import Hashable
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+from pydantic import TypeAdapter
+
+from vswitchctl.model.document.controllers import UNIX
+from vswitchctl.runtime.app_lines import TIMEOUT, socket_name
+from vswitchctl.runtime.memo import function_cache
+from vswitchctl.runtime.socket_peer import peer_uid
+
+MAX_REPLY_BYTES = 64 << 20
+
+T = TypeVar("T")
+
+
+def ask_app(controller: str, kind: type[T], subject: str, *arguments: object) -> T:
+    """Raise ConnectionRefusedError unless `app run` has this address, and else OSError or ValueError."""
+    deadline = time.monotonic() + TIMEOUT
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(TIMEOUT)
+        connection.connect(socket_name(controller))
+        # Any user can take an abstract socket, as well as the port of a controller with plain TCP.
+        owner = Path(controller.removeprefix(UNIX)).stat().st_uid if controller.startswith(UNIX) else 0
+        if peer_uid(connection) != owner and not controller.startswith("tcp:"):
+            raise PermissionError("another user answers")
+        connection.sendall(json.dumps([subject, *arguments]).encode() + b"\n")
+        reply = bytearray()
+        while data := connection.recv(1 << 20):
+            reply += data
+            if len(reply) > MAX_REPLY_BYTES or time.monotonic() > deadline:
+                raise TimeoutError("the reply does not end")
+    answer: T = _adapter(cast(Hashable, kind)).validate_json(reply)
+    return answer
+
+
+@function_cache(maxsize=16)
+def _adapter(kind: type) -> TypeAdapter[Any]:
+    return TypeAdapter(kind)
