@@ -65,6 +65,10 @@ class HostPlan(NamedTuple):
     libvirt_uris: Sequence[str] = ()
     settings: Mapping[type, Attempt] = MappingProxyType({})
     """The last attempt to apply each host setting, by the setting's class."""
+    before: Stored | None = None
+    """The version of the topology that the host has last applied."""
+    taps: Mapping[str, str] = MappingProxyType({})
+    """The Linux bridge that each TAP device is in, or ''."""
 
 
 class SwitchAccess(NamedTuple):
@@ -102,6 +106,7 @@ class ResourcePlan(NamedTuple):
 
     changes: Sequence[ChangeView] = ()
     warnings: Sequence[WarningView] = ()
+    interruptions: Sequence[InterruptionView] = ()
 
 
 @dataclass(frozen=True, kw_only=True)

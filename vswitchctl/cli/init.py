@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import typer
 
 from vswitchctl.cli import init_files
+from vswitchctl.cli.adoption_hints import adoption_hints, guessed_hints
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
@@ -150,7 +151,8 @@ def init(
     )
     # The template 'nat' lists no hosts, so it does not need this host's name.
     own_name = "" if template is Template.NAT else context.settings(ctx).host
-    proposal = propose(request, read_host_network(), own_name, _cluster_hosts(ctx, request))
+    host_network = read_host_network()
+    proposal = propose(request, host_network, own_name, _cluster_hosts(ctx, request))
     text = render(proposal, with_schema=not to_stdout)
     init_files.check_text(text)
 
@@ -180,6 +182,9 @@ def init(
         print_lines(
             [*_summary_lines(proposal, file, schema), *_check_lines(proposal), *_next_steps(proposal, file)]
         )
+        if guessed := guessed_hints(host_network):
+            hints = adoption_hints(ctx)
+            print_lines(["", *(guessed if hints is None else hints)])
 
 
 def _default_name(file: Path, template: Template) -> str:

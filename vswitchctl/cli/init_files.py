@@ -26,7 +26,9 @@ def check_target(file: Path, *, force: bool) -> None:
         remedy = f"use a YAML file name, such as {file.with_suffix('.yaml')}"
         if str(file) in tuple(Template):
             remedy = f"to choose the template, write --template {file}"
-        raise UserError(f"init writes YAML, but the file name {file} does not end in .yaml or .yml", remedy)
+        raise UserError(
+            f"this command writes YAML, but the file name {file} does not end in .yaml or .yml", remedy
+        )
     if not file.parent.is_dir():
         raise UserError(
             f"cannot write {file}: there is no directory {file.parent}", "create the directory first"

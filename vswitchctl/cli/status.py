@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from vswitchctl.cli.adoption_hints import adoption_hints
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import AllWarningsOption, JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_lines, status_text
@@ -49,7 +50,8 @@ def status(
     if json:
         print_json(view)
     else:
-        _print_status(view, verbose)
+        hints = adoption_hints(ctx) if view.healthy and name is None else None
+        _print_status(view, verbose, hints or ())
     if not view.healthy:
         raise typer.Exit(1)
 
@@ -69,12 +71,12 @@ def _read_status(ctx: typer.Context, name: str | None) -> StatusView:
         return StatusView(healthy=False, problems=(problem,))
 
 
-def _print_status(view: StatusView, verbose: bool) -> None:
+def _print_status(view: StatusView, verbose: bool, hints: Sequence[str] = ()) -> None:
     if view.parts:
         print_lines([*_overview(view), ""])
     for problem in view.problems[:MAX_PROBLEMS]:
         _print_problem(problem)
-    print_lines(_closing_lines(view, verbose))
+    print_lines([*hints, *_closing_lines(view, verbose)])
 
 
 def _overview(view: StatusView) -> Iterator[str]:

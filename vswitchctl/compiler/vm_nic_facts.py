@@ -89,6 +89,7 @@ class VmFactsReader:
             unread=problems,
             names=index.names_by_mac,
             admission=admission,
+            settled_ports=netlink.settled_ports,
         )
 
     def _examine(self, host: _Host, index: _DomainIndex, locator: _NicLocator) -> Iterable[dict[VifKey, Vif]]:

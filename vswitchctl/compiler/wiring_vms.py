@@ -48,6 +48,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Vm
 from vswitchctl.topology.graph.mtu import describe_mtu_problem
+from vswitchctl.topology.queries.adopted import find_external_bridge
 
 
 class _HostInputs(NamedTuple):
@@ -87,16 +88,51 @@ def with_vm_ports(items: Items, fixed: WiringBuilder, settings: Topology, vms: V
         fixed.tx_checksum,
         vms.admission,
     )
+    links = (
+        items.get(_links_of_external_bridges, _links_of_external_bridges, fixed) if fixed.tap_links else {}
+    )
+    awaited = {bridge for bridge, ports in links.items() if vms.settled_ports.isdisjoint(ports)}
     wirings = []
     for nic in fixed.tap_links:
         end = nic.end
         # The direct lookup is only a shortcut. `vms.vif` also explains why a NIC is unavailable.
         vif = vms.vifs.get(nic.key) or vms.vif(nic.key)
+        if vif.master in awaited and vms.admission.admits(vif) and _would_lose_path(fixed, nic, vif):
+            wirings.append(_leave_in_bridge(nic, vif.master))
+            continue
         held = vms.held.get(nic.owner.text) if vms.held else None
         tagged = fixed.tagged.get(end, ())
         wirings.append(items.get(end, _wire_nic, host, nic, tagged, end in fixed.coming, vif, held))
     # The state of a starting VM changes more often than its wiring, which then stays the same object.
     return items.get(Wiring, _merge_wirings, fixed, wirings, vms if fixed.vlan_links else None)
+
+
+def _links_of_external_bridges(fixed: WiringBuilder) -> dict[str, list[str]]:
+    """Return the topology's ports in each external Linux bridge, without those of links that are down."""
+    ports: dict[str, list[str]] = {}
+    for pair in fixed.netlink.veths.values():
+        for end in (pair.a, pair.b):
+            is_external = end.master not in fixed.netlink.linux_bridges
+            if end.master and is_external and pair.a.state == pair.b.state == "up":
+                ports.setdefault(end.master, []).append(end.name)
+    return ports
+
+
+def _would_lose_path(fixed: WiringBuilder, nic: TapLink, vif: Vif) -> bool:
+    """Check whether a NIC is about to leave a Linux bridge that remains a part of its network."""
+    interface = nic.node.interfaces.get(nic.key.mac)
+    if vif.ours or interface is None or nic.end in fixed.coming or not isinstance(nic.switch, Bridge):
+        return False
+    return find_external_bridge(fixed.topology, interface.network) == vif.master
+
+
+def _leave_in_bridge(nic: TapLink, bridge: str) -> _NicWiring:
+    """Let a NIC wait for the link to its Linux bridge, which STP blocks for twice the forward delay."""
+    reason = f"the NIC stays in Linux bridge '{bridge}' until the link to that bridge forwards"
+    remark = Remark("pending", reason, is_awaited=True)
+    owners = nic.owner, Owner(nic.owner.topology, Section.INTERFACES.id(nic.end))
+    remarks = [(owner, remark) for owner in owners]
+    return _NicWiring(taps=[], veths=[], ovs_ports=[], ports=[], remarks=remarks, refused=[])
 
 
 def _merge_wirings(fixed: WiringBuilder, nics: Sequence[_NicWiring], vms: VmFacts | None) -> Wiring:

@@ -15,7 +15,8 @@ from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import read_hook_state
 from vswitchctl.drivers.netlink.fdb import read_learned_macs
-from vswitchctl.errors import UserError
+from vswitchctl.drivers.netlink.host_network import read_host_network
+from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.nodes import linux_bridge_devices
@@ -23,6 +24,7 @@ from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import (
     DEFAULT_MTU,
     Addresses,
@@ -39,11 +41,16 @@ from vswitchctl.model.state.joined_nics import NicRefusal, libvirt_names, networ
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, Topology, Vm
 from vswitchctl.model.views.common import Status
-from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
+from vswitchctl.model.views.topology_file import StarterView
+from vswitchctl.model.views.vms import AdoptableView, LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import describe_mtu_problem, network_mtus
 from vswitchctl.topology.queries.vm_references import JoinedInterface
+from vswitchctl.vms.adoption.candidates import Candidate, choose_candidate, list_candidates
+from vswitchctl.vms.adoption.draft import Draft
+from vswitchctl.vms.adoption.libvirt_network import describe_network
+from vswitchctl.vms.adoption.linux_bridge import describe_bridge
 from vswitchctl.vms.importing.lans import with_lans
 from vswitchctl.vms.importing.topology import discover
 
@@ -89,6 +96,40 @@ class VmService:
         topology = discover(snapshot.domains, snapshot.netlink, snapshot.ovs, taken, name=name, tenant=tenant)
         foreign_devices = [device for device, owner in snapshot.netlink.devices.items() if owner is None]
         return with_lans(topology, self._loop.netlink.uses(foreign_devices))
+
+    def adoptable(self) -> tuple[AdoptableView, ...]:
+        """Return the libvirt networks and Linux bridges whose running VMs no topology has."""
+        if self._loop.domains is None:
+            return ()
+        # `status` asks, so do not wait for the reconcile loop.
+        netlink = self._loop.netlink.read()
+        bridges = netlink.foreign_bridges.intersection(netlink.taps.values())
+        if not bridges:
+            return ()
+        intent = self._local_intent()
+        for stored in intent.values():
+            bridges -= set(linux_bridge_devices(stored.topology.nodes).values())
+        candidates = list_candidates(self._loop.domains.read(), bridges, _declared_interfaces(intent))
+        return tuple(candidate.view for candidate in candidates if candidate.view.vms)
+
+    def adoption(self, name: str, *, keep_nat: bool) -> StarterView:
+        """Return the file that adopts a libvirt network or a Linux bridge. Raises NotFound or UserError."""
+        self.libvirt().refresh()
+        snapshot = self._take_snapshot()
+        if snapshot.domains.silent:
+            raise Unreachable("; ".join(snapshot.domains.silent.values()))
+        candidate = choose_candidate(name, list(snapshot.networks()), snapshot.candidates())
+        device = snapshot.netlink.addressed[candidate.bridge]
+        draft = Draft(candidate, device, read_host_network(), self._store.read().keys())
+        reported = {
+            key.mac: list(map(strip_prefix_length, addresses.texts))
+            for key, addresses in self.libvirt().addresses().items()
+        }
+        if candidate.network is None:
+            describe_bridge(draft, reported)
+        else:
+            describe_network(draft, candidate.network, reported, keep_nat=keep_nat)
+        return draft.finish()
 
     def attach(self, domain: str, request: NicRequest) -> None:
         """Attach a NIC to the domain with the given name or UUID.
@@ -163,12 +204,14 @@ class VmService:
         with self._loop.paused():
             netlink = self._loop.netlink.read()
             ovs = self._loop.ovs.read()
+        return _VmSnapshot(domains, netlink, ovs, self._local_intent())
+
+    def _local_intent(self) -> Intent:
         host = self._loop.host
-        intent = {
+        return {
             name: replace(stored, topology=local_part(stored.topology, host, stored.home))
             for name, stored in self._store.read().items()
         }
-        return _VmSnapshot(domains, netlink, ovs, intent)
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,6 +366,10 @@ class _VmSnapshot:
         for bridge in sorted(self.netlink.foreign_bridges - libvirt_bridges):
             topology = self._topologies.get(bridge, "")
             yield LibvirtNetworkView(name=bridge, bridge=bridge, kind="linux-bridge", topology=topology)
+
+    def candidates(self) -> list[Candidate]:
+        bridges = self.netlink.foreign_bridges.difference(self._topologies)
+        return list(list_candidates(self.domains, bridges, self.declared))
 
     def _network(self, network: LibvirtNetwork) -> LibvirtNetworkView:
         uses_ovs = network.virtualport == "openvswitch"

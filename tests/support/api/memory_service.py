@@ -69,6 +69,7 @@ from vswitchctl.model.views.plan import ChangeView, FlowCount, ImpactView, PlanV
 from vswitchctl.model.views.recovery import LivenessView, ReleaseView
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.model.views.trace import (
     DroppedPacket,
     LiveQuery,
@@ -311,6 +312,8 @@ class MemoryService(DeclaredService):
         self.vms = Capability(
             vms=lambda: self.vm_views,
             networks=lambda: self.network_views,
+            adoptable=lambda: (),
+            adoption=lambda name, keep_nat: StarterView(file="default.yaml", text="name: default\n"),
             discover=lambda name, tenant: Topology.model_validate({"name": name, "tenants": {tenant: {}}}),
             attach=lambda domain, request: self.attached.append((self._domain(domain), request)),
             detach=lambda domain, mac, config: self.detached.append((self._domain(domain), mac, config)),

@@ -104,6 +104,8 @@ TABLE = {
     "POST /vms/{domain}/release": Ask("/vms/both/release", O),
     "GET /vms": Ask("/vms", V, tenant=200),
     "GET /vms:networks": Ask("/vms:networks", V),
+    "GET /vms:adoptable": Ask("/vms:adoptable", V),
+    "GET /vms:adoption": Ask("/vms:adoption?name=nothing", O),
     "GET /vms:discover": Ask("/vms:discover", V),
     "POST /vms/{domain}/nics": Ask("/vms/both/nics", O, 204, body=NIC),
     "POST /vms/{domain}/migration": Ask("/vms/both/migration", O, body={"to": "hv2"}),

@@ -53,12 +53,12 @@ def open_the_firewalls(site: Site) -> None:
 
 def adopt_the_vm_of_br0(site: Site) -> None:
     """Follow docs/how-to/adopt-running-vms.md. A connection from another machine of the LAN stays open."""
-    commands = block("sh", "vswitchctl import libvirt --plug").replace("apply", "apply --yes")
+    commands = block("sh", "vswitchctl adopt br0").replace("br0", "br0 --yes")
     with connect(site.hv1.path("/proc/1/ns/net"), OLD_VM_ADDRESS, ECHO_PORT) as connection:
         site.hv3.run(f"cd /root; {commands}")
         assert "vnet" not in site.hv3.run("ip -brief link show master br0")
         assert_echoes(connection, "after the adoption")
-        site.hv3.run("vswitchctl destroy adopted --yes")
+        site.hv3.run("vswitchctl destroy br0 --yes")
         assert_echoes(connection, "after the return")
     site.hv3.run("virsh destroy old; virsh undefine old")
 

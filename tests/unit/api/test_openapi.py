@@ -91,6 +91,8 @@ OPERATIONS = {
     "delete_vm_addresses": "DELETE /topologies/{topology}/networks/{network}/addresses/{domain}",
     "list_vms": "GET /vms",
     "list_libvirt_networks": "GET /vms:networks",
+    "list_adoptable_networks": "GET /vms:adoptable",
+    "get_adoption_file": "GET /vms:adoption",
     "discover_topology": "GET /vms:discover",
     "list_migrations": "GET /migrations",
     "get_migration": "GET /migrations/{migration}",
@@ -203,6 +205,7 @@ def test_every_list_says_that_it_has_pages_and_lines(schema: dict[str, Any]) -> 
         "list_topology_acls",
         "list_hosts",
         "list_tokens",
+        "list_adoptable_networks",
     }
 
 

@@ -13,7 +13,10 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.model.topology import Name, Topology
 from vswitchctl.model.views.recovery import ReleaseView
+from vswitchctl.model.views.tokens import Role
+from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.model.views.vms import (
+    AdoptableView,
     LibvirtNetworkView,
     NicRequest,
     VmView,
@@ -55,6 +58,26 @@ def discover(host: HostDep, name: Name = "discovered", tenant: Name = "local") -
     Applying this topology changes nothing.
     """
     return host.vms.discover(name, tenant)
+
+
+@router.get("/vms:adoptable", operation_id="list_adoptable_networks")
+def adoptable(host: HostDep) -> tuple[AdoptableView, ...]:
+    """List this host's libvirt networks and Linux bridges whose running VMs no topology has."""
+    return host.vms.adoptable()
+
+
+@router.get("/vms:adoption", operation_id="get_adoption_file")
+@access(Role.OPERATOR)
+def adoption(
+    host: HostDep,
+    name: Annotated[str, Query(min_length=1, description="The libvirt network or the Linux bridge.")],
+    keep_nat: Annotated[bool, Query(description="Leave NAT to libvirt, which cuts no connection.")] = False,
+) -> StarterView:
+    """Return the file that `adopt` would write. Apply it to adopt the VMs.
+
+    The request changes nothing, but asks the VMs for their addresses with ARP.
+    """
+    return host.vms.adoption(name, keep_nat=keep_nat)
 
 
 @router.post("/vms/{domain}/nics", operation_id="attach_nic", status_code=HTTPStatus.NO_CONTENT)

@@ -10,7 +10,8 @@ in libvirt 9.0 and 11.3).
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+import time
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -22,6 +23,7 @@ from vswitchctl.model.state.joined_nics import is_ours
 DIRECTORY: Final = Path("/var/lib/libvirt/dnsmasq")
 
 NEVER_EXPIRES: Final = 0
+LEASE_SECONDS: Final = 3600
 
 
 class Lease(NamedTuple):
@@ -39,14 +41,49 @@ def write_leases(network: LibvirtNetwork, leases: Sequence[Lease]) -> None:
 
     The function does nothing unless vswitchctl created the network in this host's system libvirt.
     """
-    uri = urlsplit(network.uri)
-    if not is_ours(network.uuid) or uri.hostname or uri.path != "/system" or "/" in network.bridge:
+    file = _find_file(network)
+    if file is None or not is_ours(network.uuid):
         return
-    file = DIRECTORY / f"{network.bridge}.status"
     if not leases:
         file.unlink(missing_ok=True)
         return
     entries = [{"ip-address": ip, "mac-address": mac, "expiry-time": NEVER_EXPIRES} for mac, ip in leases]
+    _replace(file, entries)
+
+
+def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
+    """Keep leases, each with a host name, among libvirt's own in an adopted network. Raises OSError.
+
+    They expire like the others, so nothing has to delete them when the network is given back.
+    """
+    file = _find_file(network)
+    if file is None:
+        return
+    try:
+        entries = json.loads(file.read_bytes() or "[]") if file.exists() else []
+        former = {entry["ip-address"]: entry for entry in entries}
+    except (ValueError, KeyError, TypeError) as error:
+        raise OSError(f"{file} is not a list of leases") from error
+    now = int(time.time())
+    renewed = {}
+    for (mac, address), name in leases.items():
+        entry = former.get(address, {})
+        if entry.get("mac-address") != mac:
+            entry = {"ip-address": address, "mac-address": mac, "hostname": name}
+        if NEVER_EXPIRES < entry.get("expiry-time", now) < now + LEASE_SECONDS / 2:
+            renewed[address] = entry | {"expiry-time": now + LEASE_SECONDS}
+    if renewed:
+        _replace(file, list((former | renewed).values()))
+
+
+def _find_file(network: LibvirtNetwork) -> Path | None:
+    uri = urlsplit(network.uri)
+    if uri.hostname or uri.path != "/system" or "/" in network.bridge:
+        return None
+    return DIRECTORY / f"{network.bridge}.status"
+
+
+def _replace(file: Path, entries: Sequence[object]) -> None:
     content = json.dumps(entries).encode()
     with suppress(FileNotFoundError):
         if file.read_bytes() == content:

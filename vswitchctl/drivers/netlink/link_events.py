@@ -70,7 +70,7 @@ def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
 
 
 def _link_settings(link: Link) -> tuple[object, ...]:
-    return link.mac, link.mtu, link.up, link.master
+    return link.mac, link.mtu, link.up, link.master, link.kernel_stp
 
 
 def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:

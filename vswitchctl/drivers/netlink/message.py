@@ -199,6 +199,13 @@ _PLAIN_BRIDGE = _nested(
 )
 
 
+def set_stp(index: int, *, enabled: bool) -> bytes:
+    """Return the request that turns the spanning tree protocol of a Linux bridge on or off."""
+    options = _nested(IFLA_INFO_DATA, _u32(IFLA_BR_STP_STATE, enabled))
+    info = _nested(IFLA["IFLA_LINKINFO"], attribute(IFLA_INFO_KIND, b"bridge\0"), options)
+    return request(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, index, 0, 0) + info)
+
+
 def new_bridge(name: str, mtu: int) -> bytes:
     """Return the netlink request that creates a Linux bridge without STP and multicast snooping.
 

@@ -57,6 +57,14 @@ IFLA_TUN_OWNER = 1
 IFLA_TUN_TYPE = 3
 IFLA_TUN_PERSIST = 6
 
+# These are defined in linux/if_link.h and linux/if_bridge.h.
+IFLA_INFO_SLAVE_KIND = 4
+IFLA_INFO_SLAVE_DATA = 5
+IFLA_BRPORT_STATE = 1
+BR_STATE_FORWARDING = 3
+BR_STATE_BLOCKING = 4
+BR_KERNEL_STP = 1
+
 TAP = "tun"
 """The kernel reports this link kind for both TUN and TAP devices (drivers/net/tun.c)."""
 
@@ -113,7 +121,8 @@ class Link:
     - `kind` is the link kind, such as 'veth' or 'bridge', and may be empty.
     - `peer` is the ifindex of a veth interface's peer, or 0 if there is no peer.
     - `peer_nsid` is the ID of the peer's namespace, or None if both interfaces share a namespace.
-    - `stp` and `multicast_snooping` apply only to bridges.
+    - `stp` and `multicast_snooping` apply only to bridges. `kernel_stp` is false if a program runs STP.
+    - `is_settled` is true for a bridge port that forwards, or that STP blocks in favour of another path.
     - `promiscuous` is true if a program or a switch receives all frames of the device.
     - `qdisc` is the kind of the root qdisc. A change causes a tc event, and no event of the device.
     - `tun` holds the settings of a TUN device, and is None for a TAP device.
@@ -137,6 +146,8 @@ class Link:
     promiscuous: bool = False
     qdisc: str = ""
     tun: Tun | None = None
+    kernel_stp: bool = False
+    is_settled: bool = False
     owner: Owner | None = field(init=False, compare=False)
     marked: Owner | None = field(init=False, compare=False)
 
@@ -195,6 +206,8 @@ def parse_link(body: bytes) -> Link:
     info = attributes(fields.get(IFLA["IFLA_LINKINFO"], b""), 0)
     kind = info.get(IFLA_INFO_KIND, b"").rstrip(b"\0").decode(errors="replace")
     options = attributes(info.get(IFLA_INFO_DATA, b""), 0) if kind == "bridge" else {}
+    is_bridge_port = info.get(IFLA_INFO_SLAVE_KIND) == b"bridge\0"
+    port = attributes(info.get(IFLA_INFO_SLAVE_DATA, b""), 0) if is_bridge_port else {}
     # A bridge option is an integer, so it is on if any of its bytes is not zero.
     return Link(
         index=index,
@@ -213,6 +226,9 @@ def parse_link(body: bytes) -> Link:
         stp=any(options.get(IFLA_BR_STP_STATE, b"")),
         multicast_snooping=any(options.get(IFLA_BR_MCAST_SNOOPING, b"")),
         tun=_parse_tun(info.get(IFLA_INFO_DATA, b"")) if kind == TAP else None,
+        kernel_stp=int.from_bytes(options.get(IFLA_BR_STP_STATE, b""), sys.byteorder) == BR_KERNEL_STP,
+        is_settled=int.from_bytes(port.get(IFLA_BRPORT_STATE, b""))
+        in (BR_STATE_FORWARDING, BR_STATE_BLOCKING),
     )
 
 

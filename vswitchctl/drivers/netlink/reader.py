@@ -332,7 +332,14 @@ def _assemble(
         foreign_bridges=frozenset(link.name for link in bridges if link.owner is None),
         addressed=dict(_devices_with_addresses(root, host_devices)),
         routes=root.routes,
+        settled_ports=_settled_ports(root, bridges),
     )
+
+
+def _settled_ports(root: Contents, bridges: Iterable[Link]) -> frozenset[str]:
+    foreign = {bridge.index: bridge for bridge in bridges if bridge.owner is None}
+    ports = [link for link in root.links.values() if link.master in foreign and link.owner is not None]
+    return frozenset(port.name for port in ports if port.is_settled or not foreign[port.master].up)
 
 
 @function_cache(maxsize=4096)

@@ -81,7 +81,6 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     The move fails while the device is still an Open vSwitch port (do_set_master in net/core/rtnetlink.c). To
     allow a retry, the bridge's name stays saved in the device's interface alias until the move succeeds.
     """
-    batch = Batch()
     restored = list[Change]()
     _leave_detours(work, [change for change in changes if _is_marked_for(work, change)])
     for change in changes:
@@ -92,17 +91,19 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         owner, bridge_and_settings = mark
         if owner != change.owner:
             continue
+        batch = Batch()
         batch.add(change, message.set_link(name, group=_DEFAULT_GROUP), DEVICE_GONE_ERRNOS)
         bridge_name, _, settings = bridge_and_settings.partition(" ")
         bridge = work.host.link(ROOT, bridge_name) if bridge_name else None
         if bridge is not None and bridge.kind == "bridge":
-            batch.add(change, message.set_link(name, master=bridge.index), DEVICE_GONE_ERRNOS)
+            for request in _join_as_edge_port(name, bridge):
+                batch.add(change, request, DEVICE_GONE_ERRNOS)
             for request, label in port_settings(link.index, settings):
                 batch.add(change, request, DEVICE_GONE_ERRNOS, label)
         elif change.observed.master:
             batch.add(change, message.set_link(name, master=_NO_MASTER), DEVICE_GONE_ERRNOS)
         restored.append(change)
-    work.send(ROOT, batch)
+        work.send(ROOT, batch)
     alias_removals = Batch()
     for change in work.not_failed(restored):
         alias_removals.add(change, message.set_link(str(change.key), alias=""), DEVICE_GONE_ERRNOS)
@@ -114,6 +115,19 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
         with suppress(OSError):  # Ignore errors, because the kernel may lack nftables for bridges.
             unguard()
     work.done(len(changes))
+
+
+def _join_as_edge_port(name: str, bridge: Link) -> list[bytes]:
+    """Return the requests that add a device to a Linux bridge, where it forwards at once.
+
+    The kernel's STP has no edge ports. However, a port that joins while STP is off skips the forward delay,
+    and the others keep their states (br_make_forwarding and br_stp_stop in net/bridge). Send the requests in
+    one write, so that a crash cannot leave STP off.
+    """
+    join = message.set_link(name, master=bridge.index)
+    if not bridge.kernel_stp:
+        return [join]
+    return [message.set_stp(bridge.index, enabled=False), join, message.set_stp(bridge.index, enabled=True)]
 
 
 def _has_foreign_alias(link: Link) -> bool:

@@ -1,9 +1,9 @@
-"""Delete entries from the host's own conntrack zone (linux/netfilter/nfnetlink_conntrack.h)."""
+"""List and delete entries of the host's own conntrack zone (linux/netfilter/nfnetlink_conntrack.h)."""
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
@@ -23,6 +23,11 @@ CTA_TUPLE_IP = 1
 CTA_TUPLE_PROTO = 2
 CTA_PROTO_NUM = 1
 CTA_PROTO_DST_PORT = 3
+CTA_PROTO_SRC_PORT = 2
+CTA_PROTOINFO = 4
+CTA_PROTOINFO_TCP = 1
+CTA_PROTOINFO_TCP_STATE = 1
+TCP_CONNTRACK_ESTABLISHED = 3
 NFGENMSG_SIZE: Final = 4
 
 
@@ -31,6 +36,7 @@ class Direction(NamedTuple):
     destination: IPv4Address | IPv6Address
     protocol: int
     port: int
+    source_port: int = 0
 
 
 def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool]) -> None:
@@ -39,13 +45,9 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
     Linux translates a connection by the rules at its first packet, and such an entry lasts for as long as the
     sender repeats its packets. Raises ApplyError and OSError.
     """
-    header = HEADER.pack(HEADER.size + NFGENMSG_SIZE, CT_GET, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
     deletions = []
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
-        for body in channel.stream(header + bytes(NFGENMSG_SIZE), "connections"):
-            fields = attributes(body, NFGENMSG_SIZE)
-            if CTA_ZONE in fields:
-                continue
+        for body, fields in _dump(channel):
             original = _parse(fields[CTA_TUPLE_ORIG])
             if original.protocol == socket.IPPROTO_TCP:
                 continue
@@ -55,6 +57,26 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
         channel.run(deletions)  # An entry may have expired in the meantime.
 
 
+def list_masqueraded() -> Iterator[Direction]:
+    """Yield the open TCP and UDP connections whose source the host translates. Raises ApplyError, OSError."""
+    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
+        for _, fields in _dump(channel):
+            original = _parse(fields[CTA_TUPLE_ORIG])
+            tcp = attributes(fields.get(CTA_PROTOINFO, b""), 0).get(CTA_PROTOINFO_TCP, b"")
+            state = int.from_bytes(attributes(tcp, 0).get(CTA_PROTOINFO_TCP_STATE, b""))
+            is_open = original.protocol == socket.IPPROTO_UDP or state == TCP_CONNTRACK_ESTABLISHED
+            if is_open and _parse(fields[CTA_TUPLE_REPLY]).destination != original.source:
+                yield original
+
+
+def _dump(channel: Channel) -> Iterator[tuple[bytes, dict[int, bytes]]]:
+    header = HEADER.pack(HEADER.size + NFGENMSG_SIZE, CT_GET, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    for body in channel.stream(header + bytes(NFGENMSG_SIZE), "connections"):
+        fields = attributes(body, NFGENMSG_SIZE)
+        if CTA_ZONE not in fields:
+            yield body, fields
+
+
 def _parse(data: bytes) -> Direction:
     parts = attributes(data, 0)
     addresses = attributes(parts[CTA_TUPLE_IP], 0)
@@ -62,4 +84,5 @@ def _parse(data: bytes) -> Direction:
     source, destination = (ip_address(addresses[number]) for number in sorted(addresses))
     protocol = attributes(parts[CTA_TUPLE_PROTO], 0)
     port = int.from_bytes(protocol.get(CTA_PROTO_DST_PORT, b""))
-    return Direction(source, destination, protocol[CTA_PROTO_NUM][0], port)
+    source_port = int.from_bytes(protocol.get(CTA_PROTO_SRC_PORT, b""))
+    return Direction(source, destination, protocol[CTA_PROTO_NUM][0], port, source_port)

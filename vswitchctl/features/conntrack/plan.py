@@ -187,6 +187,7 @@ def _networks_with_next_hops_at_risk(risks: _Risks) -> Iterator[str]:
     old = risks.rewiring.old
     for name, router in old.routers.items():
         with_next_hops = {next_hop_network(old, router, route) for route in router.routes}
+        with_next_hops -= risks.rewiring.returned_networks
         for network in router.networks:
             is_changed = name in risks.changed_nat_routers or network in risks.rewiring.rerouted
             if is_changed and network in with_next_hops and network not in risks.abandoned:

@@ -60,7 +60,9 @@ def find_abandoned_networks(rewiring: Rewiring) -> list[str]:
         if isinstance(node, Uplink):
             carried.update(node.trunk, [node.network])
     return sorted(
-        name for name in rewiring.removed_leaves if name in carried or external_bridges(nodes, name)
+        name
+        for name in rewiring.removed_leaves - rewiring.returned_networks
+        if name in carried or external_bridges(nodes, name)
     )
 
 

@@ -71,7 +71,9 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
         if not network.dhcp:
             continue
         for resolver in network.dhcp.resolvers:
-            if resolver != "host" and spans_of(network.tenant).overlapping(Span.of(resolver)):
+            if resolver not in ("host", network.host_ip) and spans_of(network.tenant).overlapping(
+                Span.of(resolver)
+            ):
                 example = "IPV4_ADDRESS" if ":" in resolver else resolver
                 yield Issue(
                     ("networks", name, "dhcp", "resolvers"),

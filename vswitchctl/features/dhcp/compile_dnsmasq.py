@@ -200,13 +200,17 @@ def _settings_file(
     """Return dnsmasq's main file. `domains` has the DNS domain of each network whose names it resolves."""
     network = topology.networks[name]
     dhcp = network.dhcp or Dhcp()
+    # libvirt's dnsmasq may know further short names, and further names in the domain of an adopted network.
+    asks_libvirt = network.host_ip in dhcp.resolvers
+    shared_domain = dhcp.domain if asks_libvirt else None
     return _join_lines(
         [
             f"# {Owner(topology.name, Section.NETWORKS.id(name)).text}",
             "no-resolv",
             "no-hosts",
             "no-poll",
-            "domain-needed",
+            # The health check needs a name that dnsmasq answers by itself.
+            "local=/vswitchctl-health/" if asks_libvirt else "domain-needed",
             "no-ping",
             "dhcp-authoritative",
             "leasefile-ro",
@@ -226,8 +230,8 @@ def _settings_file(
             "bind-dynamic",
             f"server=127.0.0.1#{RELAY_PORT}" if dhcp.resolvers else "",
             f"domain={domains[name]}",
-            *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
-            *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
+            *(f"local=/{domain}/" for domain in sorted(set(domains.values())) if domain != shared_domain),
+            *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets if not asks_libvirt),
             f"dhcp-duid=0,{topology.service_mac(name)}",
             *_range_lines(addresses, tags, lease_time_of(network, None)),
             *_advertisement_lines(

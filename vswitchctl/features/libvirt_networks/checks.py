@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.features.acl.checks import check_interface_acls
 from vswitchctl.features.libvirt_networks.checks_addresses import check_assigned_addresses
+from vswitchctl.features.libvirt_networks.checks_adopted import check_adopted
 from vswitchctl.features.libvirt_networks.checks_external_dhcp import check_external_dhcp, check_leased_peers
 from vswitchctl.features.qos.checks import check_interface_profile
 from vswitchctl.model.state.joined_nics import libvirt_names
@@ -48,6 +49,6 @@ def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
 
 
 HOOKS = CheckHooks(
-    layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp),
+    layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp, check_adopted),
     policy=(check_port_group_policy, check_leased_peers),
 )

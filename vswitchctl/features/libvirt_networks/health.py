@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
+from vswitchctl.features.libvirt_networks.health_adopted import observe_adopted
 from vswitchctl.features.libvirt_networks.health_overlaps import check_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
@@ -159,6 +160,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(observe_ranges, ("address-range",), order=110),
             Check(observe_names, ("vm-name",), order=130),
             Check(partial(observe_definitions, sources.loop), ("libvirt",)),
+            Check(partial(observe_adopted, sources.loop), ("libvirt",)),
             Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
             check_on_request(partial(check_overlaps, sources.loop)),
         ),

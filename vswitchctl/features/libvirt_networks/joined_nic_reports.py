@@ -25,7 +25,7 @@ from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.memo import Latest, Steady, function_cache, same
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.addresses.reservations import describe_yielded, reserved_macs
-from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_joinable_networks
 
 LOG = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ class JoinedNicReporter(DatabaseWorker):
             return None
         records = self._index_records(intent, self.host)
         local_records = records.local
-        networks = self._same_networks(list_desired_libvirt_networks(self.host, *intent.values()))
+        networks = self._same_networks(list_joinable_networks(self.host, *intent.values()))
         local_nics = self._find_local_nics(
             networks, domains, *[stored.declared for stored in intent.values()]
         )

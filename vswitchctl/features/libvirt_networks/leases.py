@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from operator import eq
 
 from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import VmNic, running_nics
-from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
+from vswitchctl.drivers.libvirt.lease_file import Lease, renew_leases, write_leases
 from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import derived
 from vswitchctl.model.identifiers import strip_prefix_length
-from vswitchctl.model.state.domains import LibvirtNetwork
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.dhcp import host_name
 
 
 class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
@@ -30,7 +33,7 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
         leases = defaultdict[LibvirtNetwork, list[Lease]](list)
         for stored in inputs.intent.values():
             running = running_nics(stored.topology, inputs.domains)
-            for network, more in _leases(stored.topology, running).items():
+            for network, more in _leases(stored.topology, running, inputs.domains.networks).items():
                 leases[network] += more
         declared = list_desired_libvirt_networks(inputs.host, *inputs.intent.values()) if leases else {}
         owners = {network.uuid: owner for owner, network in declared.items()}
@@ -43,6 +46,8 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
         for network in inputs.domains.networks:
             try:
                 write_leases(network, difference.get(network) or ())
+                if network in difference and not is_ours(network.uuid):
+                    renew_leases(network, _with_names(difference[network] or (), inputs.domains))
             except OSError as error:
                 reason = f"cannot publish the DHCP leases of libvirt network '{network.name}': {error}"
                 remedy = "make the file writable, so that 'virsh domifaddr' shows the addresses"
@@ -53,17 +58,28 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
         return have_networks_changed(before.domains, after.domains)
 
 
-@derived("networks", versions=1, variants=1)
-def _leases(topology: Topology, running: list[VmNic]) -> dict[LibvirtNetwork, list[Lease]]:
+def _with_names(leases: Sequence[Lease], domains: ObservedDomains) -> dict[Lease, str]:
+    names = {nic.mac: domain.name for domain in domains.domains for nic in domain.interfaces}
+    return {lease: host_name(names.get(lease.mac, "")) for lease in leases}
+
+
+@derived("networks", versions=1, variants=1, compare=eq)
+def _leases(
+    topology: Topology, running: list[VmNic], networks: Sequence[LibvirtNetwork]
+) -> dict[LibvirtNetwork, list[Lease]]:
     """Return the addresses that DHCP reserves for the running NICs, grouped by libvirt network."""
     leases = defaultdict[LibvirtNetwork, list[Lease]](list)
+    by_name = {(network.uri, network.name): network for network in networks}
     for vm in running:
         interface = vm.node.interfaces.get(vm.nic.mac)
-        if vm.own_network is None or interface is None:
+        network = by_name.get((vm.domain.uri, vm.nic.source))
+        if network is None or interface is None:
+            continue
+        if vm.own_network is None and topology.networks[interface.network].adopted is None:
             continue
         has_dhcp = topology.networks[interface.network].dhcp is not None
         if has_dhcp and not names_other_network(topology, interface, vm.nic.source):
-            leases[vm.own_network] += _leases_of(vm.nic.mac, interface.ip)
+            leases[network] += _leases_of(vm.nic.mac, interface.ip)
     return dict(leases)
 
 

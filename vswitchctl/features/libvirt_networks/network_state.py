@@ -89,8 +89,11 @@ def joining_nics(
     """
     documents = {topology.name: topology for topology in topologies}
     owner_by_name = {network.name: owner for owner, network in wanted.items()}
+    adopted = {network.name for network in wanted.values() if network.is_adopted}
     foreign_networks = {
-        (network.uri, network.name) for network in domains.networks if not is_ours(network.uuid)
+        (network.uri, network.name)
+        for network in domains.networks
+        if not is_ours(network.uuid) and network.name not in adopted
     }
     candidates = []
     for domain in domains.domains:
@@ -168,6 +171,7 @@ def find_obstacle(
     if any(is_name_taken(network, uri, domains) for uri in reachable_uris):
         return Conflict(
             f"libvirt already has a network named '{network.name}' that vswitchctl did not create",
-            "give the topology's network a different libvirt name with 'libvirt: NAME'",
+            "give the topology's network a different libvirt name with 'libvirt: NAME', or take over that "
+            "network and its VMs with 'vswitchctl adopt'",
         )
     return None

@@ -7,7 +7,12 @@ from collections.abc import Iterator
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
-from vswitchctl.features.libvirt_networks.network_state import find_obstacle, needs_definition
+from vswitchctl.features.libvirt_networks.network_state import (
+    find_network_users,
+    find_obstacle,
+    needs_definition,
+)
+from vswitchctl.features.libvirt_networks.plan_adoption import adoption_interruptions
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
@@ -57,7 +62,7 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
                 source=plan.stored.source(owner.entity),
             )
             changes.append(change)
-    return ResourcePlan(changes, warnings)
+    return ResourcePlan(changes, warnings, list(adoption_interruptions(plan)))
 
 
 def _describe_change(defined: LibvirtNetwork | None, wanted: ManagedLibvirtNetwork) -> str:
@@ -74,11 +79,13 @@ def _describe_change(defined: LibvirtNetwork | None, wanted: ManagedLibvirtNetwo
 
 
 def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
-    """Yield the libvirt networks that are deleted when the topology is destroyed."""
+    """Yield the libvirt networks that are deleted with the topology. One that a VM names stays."""
     stored = plan.stored
-    defined_uuids = {network.uuid for network in plan.domains.networks}
+    unused_uuids = {
+        network.uuid for network in plan.domains.networks if not find_network_users(network, plan.domains)
+    }
     for owner, network in list_desired_libvirt_networks(plan.host, stored).items():
-        if network.uuid in defined_uuids:
+        if network.uuid in unused_uuids:
             yield ChangeView(
                 action="remove",
                 kind=KIND,

@@ -67,6 +67,8 @@ def _list_claims(topology: Topology, exits: Mapping[str, set[str]]) -> Iterator[
         for gateway in topology.networks[network].gateway:
             yield claim(network, gateway, "the gateway")
         for service in service_addresses(topology, network):
+            if str(service.address) == topology.networks[network].host_ip:
+                continue  # The service takes only DHCP and DNS at this address.
             yield claim(network, str(service.address), "the DHCP and DNS service")
 
 

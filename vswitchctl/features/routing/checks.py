@@ -359,6 +359,8 @@ def _check_next_hop_location(
     subject: Subject, route: RouterRoute, network: str, path: Path
 ) -> Iterator[Issue]:
     """Check that the next hop is an endpoint, a virtual IP of endpoints, or a device on the only LAN."""
+    if route.via == subject.topology.networks[network].host_ip:
+        return
     owner = subject.addresses.get((network, ip_address(route.via)))
     joined_vm = assignees(subject.topology).get((network, route.via))
     if (owner or joined_vm) and route.mac is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
@@ -132,7 +132,7 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
     endpoint_ips = _declared_addresses(topology, network) | virtual_ips
     for name, route in routes:
         via = ip_address(route.via)
-        if via in endpoint_ips:
+        if via in endpoint_ips or route.via == topology.networks[network].host_ip:
             continue
         mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
         if mac not in seen:
@@ -169,6 +169,11 @@ def declared_macs_in(topology: Topology, network: str) -> dict[str, str]:
         if network in networks_of(router):
             macs |= declared_macs(router)
     return macs
+
+
+def _adopted_host_macs(topology: Topology, networks: Iterable[str]) -> dict[str, str]:
+    hosts = (topology.networks[name].adopted for name in networks)
+    return {host.ip: host.mac for host in hosts if host and host.ip and host.mac}
 
 
 def _declared_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
@@ -286,7 +291,7 @@ def _neighbours(topology: Topology, router: Router, tags: Mapping[str, int], own
                 if is_routed(topology.networks[interface.network], text)
             ]
     seen_addresses = {(entry.tag, entry.address) for entry in neighbours}
-    macs = declared_macs(router)
+    macs = declared_macs(router) | _adopted_host_macs(topology, router.networks)
     for route in router.routes:
         network = next_hop_network(topology, router, route)
         via = ip_address(route.via)

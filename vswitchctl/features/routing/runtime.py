@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from vswitchctl.features.routing.announcements import MovedAddresses
 from vswitchctl.features.routing.local_gateways import LocalGateways
+from vswitchctl.features.routing.new_vm_gateways import NewVmGateways
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 
-HOOKS = RuntimeHooks(announcements=lambda context: [MovedAddresses(context.state_dir), LocalGateways()])
+HOOKS = RuntimeHooks(
+    announcements=lambda context: [MovedAddresses(context.state_dir), LocalGateways(), NewVmGateways()]
+)

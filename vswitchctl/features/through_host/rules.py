@@ -186,6 +186,10 @@ class Rules:
         # The reply to a forwarded connection between endpoints must pass through the host too.
         yield f"{FROM_ROUTER} {TO_ROUTER} ct status dnat masquerade"
         yield from _by_family("saddr", self._masqueraded(), f"{FROM_ROUTER} masquerade")
+        # The router would send its reply to these addresses of the host through an adopted bridge.
+        for host_exit in self.exits:
+            action = f'oifname "{host_exit.device}" ct status dnat masquerade'
+            yield from _by_family("saddr", host_exit.bridged, action)
         # The further networks have no route back to a floating IP or a routed prefix.
         for host_exit in self.exits:
             for version, way in self.ways[host_exit.device].default.items():

@@ -96,8 +96,8 @@ def _check_address_options(options: dict[str, str]) -> dict[str, str]:
     return options
 
 
-def _expand_boolean(value: Any) -> Any:
-    """Convert `dhcp: true` to the default DHCP settings, and `dhcp: false` to None."""
+def expand_boolean(value: Any) -> Any:
+    """Convert `true` to the default settings, and `false` to None."""
     if isinstance(value, bool):
         return {} if value else None
     return value
@@ -252,5 +252,5 @@ class Dhcp(ClientDhcp):
     )
 
 
-DhcpSwitch = Annotated[Dhcp | None, BeforeValidator(_expand_boolean)]
+DhcpSwitch = Annotated[Dhcp | None, BeforeValidator(expand_boolean)]
 """The type of a network's `dhcp` key, which accepts true, false or a mapping of settings."""

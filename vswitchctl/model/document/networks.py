@@ -21,7 +21,7 @@ from vswitchctl.model.document.assigned_addresses import (
 )
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
-from vswitchctl.model.document.dhcp import DhcpSwitch
+from vswitchctl.model.document.dhcp import DhcpSwitch, Ipv4, expand_boolean
 from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.document.spellings import (
@@ -31,7 +31,9 @@ from vswitchctl.model.document.value_types import (
     NAME,
     Address,
     AddressRange,
+    ClosedModel,
     Entity,
+    Mac,
     Mtu,
     Name,
     Subnet,
@@ -65,6 +67,21 @@ class Tenant(Entity):
 
     Two tenants cannot exchange packets unless a router connects them.
     """
+
+
+class Adopted(ClosedModel):
+    """The host's addresses on the bridge of a network that libvirt already has."""
+
+    ip: Ipv4 | None = key(
+        None,
+        schema=patterns.ADDRESS,
+        description=(
+            "The host's IPv4 address, which the VMs keep as their gateway and DNS server. Default: none."
+        ),
+    )
+    mac: Mac | None = key(
+        None, schema=patterns.MAC, description="The MAC address of the bridge that has 'ip'. Default: none."
+    )
 
 
 class Network(Entity):
@@ -161,6 +178,17 @@ class Network(Entity):
             "Default: the network is not defined in libvirt."
         ),
     )
+    adopted: Annotated[Adopted | None, BeforeValidator(expand_boolean)] = key(
+        None,
+        since="0.13.0",
+        accepts_boolean=True,
+        schema=patterns.or_model(patterns.BOOLEAN, "Adopted"),
+        examples=[{"ip": "192.168.122.1", "mac": "52:54:00:0a:cd:21"}],
+        description=(
+            "Take the VMs of the existing libvirt network that 'libvirt' names, and leave its definition "
+            "alone. 'vswitchctl adopt' writes this key. Default: false."
+        ),
+    )
     addresses: Annotated[dict[EntryName, AssignedAddresses], UNIQUE_ENTRIES] = key(
         default_factory=dict,
         since="0.11.0",
@@ -188,3 +216,8 @@ class Network(Entity):
             "have no ACLs and no rate limits."
         ),
     )
+
+    @property
+    def host_ip(self) -> str | None:
+        """Return the address that the host keeps in an adopted network."""
+        return self.adopted.ip if self.adopted else None

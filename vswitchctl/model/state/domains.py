@@ -251,6 +251,7 @@ class VmFacts:
     - `unread` holds the error for each VM that could not be read, by name and by UUID.
     - `names` maps each MAC address to its VM's name, or to '' if several VMs have the address.
     - `admission` says which VMs must stay unplugged.
+    - `settled_ports` comes from `ObservedNetlink`.
     """
 
     vifs: Mapping[VifKey, Vif] = field(default_factory=dict)
@@ -260,6 +261,7 @@ class VmFacts:
     unread: Mapping[str, str] = field(default_factory=dict)
     names: Mapping[str, str] = field(default_factory=dict)
     admission: VmAdmission = field(default_factory=VmAdmission)
+    settled_ports: frozenset[str] = frozenset()
 
     def vif(self, key: VifKey) -> Vif:
         """Return the state of a VM's NIC, or a placeholder that explains why the NIC is unavailable.
@@ -314,4 +316,5 @@ class VmFacts:
             unread=unread,
             names=names,
             admission=self.admission,
+            settled_ports=self.settled_ports,
         )

@@ -166,7 +166,8 @@ class RefusedClaim(NamedTuple):
 class ManagedLibvirtNetwork(NamedTuple):
     """The desired definition of a libvirt network that vswitchctl manages.
 
-    `bridge` names the network's Linux bridge. `portgroups` is sorted by name.
+    `bridge` names the network's Linux bridge. `portgroups` is sorted by name. If the network
+    `is_adopted`, its definition is the user's, and only `name` applies.
     """
 
     name: str
@@ -174,6 +175,7 @@ class ManagedLibvirtNetwork(NamedTuple):
     bridge: str
     mtu: int
     portgroups: tuple[str, ...]
+    is_adopted: bool = False
 
 
 def libvirt_names(topology: Topology) -> Mapping[str, str]:

@@ -12,6 +12,14 @@ from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.warnings import WarningView
 
 
+class AdoptableView(View):
+    """A libvirt network or a Linux bridge with running VMs that no topology has."""
+
+    name: str
+    kind: Literal["network", "bridge"]
+    vms: tuple[str, ...] = Field(description="The names of the running VMs.")
+
+
 class NicView(View):
     """A VM's NIC, with the network that it is attached to and the network that it should be on."""
 

@@ -182,7 +182,9 @@ def _lasting_addresses(
 def blocked_addresses(topology: Topology, name: str, subnets: Iterable[AnyNetwork]) -> SpanSet:
     """Return the addresses of a network that an interface can neither get nor keep automatically."""
     network = topology.networks[name]
-    servers = (str(service.address) for service in service_addresses(topology, name))
+    servers = [str(service.address) for service in service_addresses(topology, name)]
+    if network.host_ip:
+        servers.append(network.host_ip)
     boundary_addresses = chain.from_iterable(map(_network_and_broadcast, subnets))
     return SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *boundary_addresses))
 

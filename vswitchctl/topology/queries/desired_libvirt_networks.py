@@ -19,6 +19,12 @@ from vswitchctl.topology.queries.joining_vms import JoiningBridges
 
 
 def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
+    """Return the networks that the daemon defines in libvirt."""
+    joinable = list_joinable_networks(host, *stored)
+    return {owner: network for owner, network in joinable.items() if not network.is_adopted}
+
+
+def list_joinable_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
     """Return the libvirt networks of all topologies that have a bridge on the host.
 
     If two networks have the same libvirt name, the first wins. `intent/topologies/allocation.py` normally
@@ -47,6 +53,7 @@ def _networks_on(topology: Topology, host: str) -> dict[Owner, ManagedLibvirtNet
             network_bridge(topology.name, network),
             mtus[network],
             tuple(sorted(topology.networks[network].portgroups)),
+            is_adopted=topology.networks[network].adopted is not None,
         )
         for network, name in libvirt_names(topology).items()
         if bridges.choose(network, place) is not None

@@ -60,7 +60,8 @@ class Reservation(NamedTuple):
 class ServiceAddress(NamedTuple):
     """The address of the DHCP and DNS service in one subnet.
 
-    `routed` is true if the address is also the address of the subnet's virtual router.
+    `routed` is true if the address is also the address of the subnet's virtual router, or of the host in an
+    adopted network.
     """
 
     address: AnyAddress
@@ -189,7 +190,7 @@ def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress
     for service in service_addresses(topology, name):
         if service.subnet.version != 4:
             continue
-        if service.routed:
+        if service.routed and name in router_of(topology):
             routers[service.subnet] = service.address
         elif external is not None and external in service.subnet:
             routers[service.subnet] = external
@@ -205,7 +206,9 @@ def _service_addresses(
     has_unrouted_subnet = len(gateways) < len(network.subnets)
     taken = _taken_addresses(topology, name, network) if has_unrouted_subnet else set()
     for subnet in index_subnets(network.subnets).subnets:
-        if subnet in gateways:
+        if network.host_ip and ip_address(network.host_ip) in subnet:
+            yield ServiceAddress(ip_address(network.host_ip), subnet, routed=True)
+        elif subnet in gateways:
             yield ServiceAddress(gateways[subnet], subnet, routed=True)
         elif isinstance(subnet, IPv4Network):
             declared = ip_address(options.address) if options.address else None

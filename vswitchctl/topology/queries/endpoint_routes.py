@@ -21,6 +21,7 @@ from vswitchctl.model.document.nodes import EndpointNode, has_own_namespace
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_numbers import parse_prefix
 from vswitchctl.model.topology import Namespace, Topology, Tun, Vm
+from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.dhcp import has_default_route
 from vswitchctl.topology.queries.forwarding_endpoints import forwarders
 from vswitchctl.topology.queries.routing import (
@@ -164,6 +165,9 @@ def _likely_routes(
         gateways = [gateway for gateway in routed_subnets(network).values() if gateway.version == version]
         yield from (EndpointRoute(name, _DEFAULT[version], str(gateway)) for gateway in gateways)
         yield from _leased_routes(topology, node, name)
+        is_bridged = isinstance(node, Vm) and find_external_bridge(topology, node.interfaces[name].network)
+        if is_bridged and network.adopted is None:  # Its unknown gateway is behind the Linux bridge.
+            yield EndpointRoute(name, _DEFAULT[version])
     else:
         yield from (route for route in _advertised_routes(topology, node) if route.interface == name)
 

@@ -45,6 +45,7 @@ class Exit(NamedTuple):
     - `ports` has the protocol and the ports of each forward on the host's own address.
     - `port_addresses` has the address of each of these forwards that names one.
     - `opened` lists the prefixes to which the host forwards through any device.
+    - `bridged` lists the prefixes that the router reaches through the host's address in an adopted network.
     """
 
     router: str
@@ -59,6 +60,7 @@ class Exit(NamedTuple):
     ports: tuple[tuple[str, str], ...]
     port_addresses: tuple[tuple[tuple[str, str], IPv4Address], ...] = ()
     opened: tuple[AnyNetwork, ...] = ()
+    bridged: tuple[AnyNetwork, ...] = ()
 
     @property
     def host_addresses(self) -> frozenset[str]:
@@ -135,6 +137,7 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
     addresses = {*router.floating, *(forward.address for forward in router.forwards)}.difference(on_host)
     prefixes = routed_ipv6_prefixes(topology, router)
     unique_local = tuple(prefix for prefix in prefixes if prefix.subnet_of(UNIQUE_LOCAL))
+    host_ips = {network.host_ip for network in topology.networks.values()}
     return Exit(
         router=name,
         uplink=uplink,
@@ -156,5 +159,6 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
             for forward in router.forwards
             if forward.host_address
         ),
+        bridged=tuple(ip_network(route.to) for route in router.routes if route.via in host_ips),
         opened=tuple(ip_network(route.to) for route in router.routes if route.through_host),
     )

@@ -1,0 +1,193 @@
+"""`adopt` takes over running VMs and `destroy` gives them back, while their traffic continues."""
+
+from __future__ import annotations
+
+import re
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from tests.support.installed.sockets import accept, assert_echoes, connect, listen
+from tests.support.vms.hypervisor import Nic
+from tests.support.vms.libvirt_networks import start_network
+from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
+
+pytestmark = pytest.mark.both_datapaths
+
+GATEWAY, HOST, OUTSIDE = "192.168.122.1", "192.0.2.10", "192.0.2.1"
+ADDRESSES = {"web": "192.168.122.20", "fixed": "192.168.122.254"}
+MACS = {name: f"52:54:00:aa:00:0{number}" for number, name in enumerate([*ADDRESSES, "db", "late"])}
+INTERVAL = scaled(0.1)
+
+DEFAULT = f"""
+<network><name>default</name><forward mode='nat'/><bridge name='virbr0'/>
+<domain name='lab.test' localOnly='yes'/>
+<dns><txt name='note.lab.test' value='kept'/><host ip='192.0.2.77'><hostname>files</hostname></host></dns>
+<ip address='{GATEWAY}' prefix='24'><dhcp><range start='192.168.122.100' end='192.168.122.109'/>
+<host mac='{MACS["web"]}' name='www' ip='{ADDRESSES["web"]}'/></dhcp></ip></network>
+"""
+LAN = f"""
+ip netns add lan; ip link add eth0 up type veth peer name eth0 netns lan
+ip -n lan address add {OUTSIDE}/24 dev eth0; ip -n lan link set eth0 up
+"""
+
+
+def start_default(host):
+    host.run("sh", "-ec", f"{LAN} ip address add {HOST}/24 dev eth0; ip route add default via {OUTSIDE}")
+    start_network(host, "default", DEFAULT)
+    host.virsh("net-autostart", "default")
+
+
+def boot(host, name, net="dhcp", kind="network", source="default"):
+    host.define(name, Nic(MACS[name], net, kind, source, offload=True))
+    return host.boot(name)
+
+
+def reaches(guest, *addresses):
+    for address in addresses:
+        until(lambda to=address: guest.succeeds(f"ping -c1 -W2 {to}"), f"a reply from {address}", scaled(60))
+
+
+def address_of(guest):
+    return re.search(r"inet ([0-9.]+)", guest.run("ip -4 address show eth0")[1])[1]
+
+
+def start_pings(guest, *addresses):
+    reaches(guest, *addresses)
+    for address in addresses:
+        guest.run(f"(ping -w 900 -i {INTERVAL} {address} >/pings-{address} 2>&1 &)")
+
+
+def assert_short_pauses(guest, *addresses):
+    for address in addresses:
+        count = f"grep -c seq= /pings-{address}"
+        so_far = int(guest.run(count)[1])
+        until(lambda c=count, n=so_far: int(guest.run(c)[1]) > n, "the pings still get replies")
+        numbers = sorted(
+            map(int, re.findall(r"seq=(\d+) ", guest.run(f"grep -o 'seq=[0-9]* ' /pings-{address}")[1]))
+        )
+        pause = INTERVAL * max(later - earlier for earlier, later in pairwise([-1, *numbers]))
+        print(f"the longest pause towards {address} was at most {pause:.1f} s")
+        assert pause <= scaled(1)
+
+
+def adopt(host, name, *options):
+    return host.stack.cli("adopt", name, "--yes", "--output", str(host.directory / "adopted.yaml"), *options)
+
+
+def own_namespace(host):
+    return Path(f"/proc/{host.machine.pid}/ns/net")
+
+
+@pytest.mark.alone
+def test_three_vms_on_default_are_adopted_and_given_back(host, stack):
+    start_default(host)
+    guests = {"web": boot(host, "web"), "db": boot(host, "db")}
+    guests["fixed"] = boot(host, "fixed", f"{ADDRESSES['fixed']}/24,{GATEWAY}")
+    web, db, _ = guests.values()
+    reaches(db, GATEWAY)
+    peers = dict(zip(guests, (address_of(db), ADDRESSES["fixed"], ADDRESSES["web"]), strict=True))
+    for name, guest in guests.items():
+        start_pings(guest, peers[name], GATEWAY, OUTSIDE)
+    web.run(f"(touch /sent; tail -f /sent | nc {peers['web']} 7 >/echoed &)")
+    definitions = [host.virsh(command, "default") for command in ("net-dumpxml", "net-info")]
+    assert "vswitchctl adopt default" in stack.cli("status")
+
+    def assert_guests_talk(word):
+        web.run(f"seq 30000 >>/sent; echo {word} >>/sent")
+        until(lambda: web.succeeds(f"grep -q {word} /echoed"), "the connection between the guests works")
+
+    with listen(host.machine.path("/run/netns/lan"), OUTSIDE, 9) as server:
+        assert_guests_talk("before")
+        web.run(f"(sleep 900 | nc {OUTSIDE} 9 &)")
+        with accept(server):
+            said = adopt(host, "default")
+        assert f"cuts 1 open connection from web to {OUTSIDE}:9" in said
+        assert [host.master(host.tap(name, MACS[name])) for name in guests] == ["", "", ""]
+        assert said.count(" answers") == 3, said
+        assert_guests_talk("adopted")
+        assert db.succeeds("udhcpc -qn -s /lease")
+        assert address_of(db) == peers["web"]
+        reaches(db, "www", "fixed.lab.test", HOST)
+        assert "192.0.2.77" in db.run("nslookup -type=a files")[1]
+        assert "kept" in db.run("nslookup -type=txt note.lab.test")[1]
+        assert "adopt" not in stack.cli("status")
+        db.run(f"(sleep 900 | nc {OUTSIDE} 9 &)")
+        with accept(server):
+            said = stack.cli("destroy", "default", "--yes")
+    assert "back to Linux bridge 'virbr0'" in said
+    assert f"cuts 1 open connection from db to {OUTSIDE}:9" in said
+    assert not re.search("unplugs|lost|disconnected|from web to db", said), said
+    assert_guests_talk("returned")
+    reaches(db, "www")
+    for name, guest in guests.items():
+        assert host.master(host.tap(name, MACS[name])) == "virbr0"
+        assert_short_pauses(guest, peers[name], GATEWAY, OUTSIDE)
+    assert definitions == [host.virsh(command, "default") for command in ("net-dumpxml", "net-info")]
+
+
+def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
+    start_default(host)
+    adopt(host, "default")
+    guest = boot(host, "late")
+    reaches(guest, OUTSIDE, "late")
+    address = address_of(guest)
+    until(lambda: address in host.virsh("domifaddr", "late"), "libvirt knows the lease")
+    with listen(own_namespace(host), GATEWAY, 9) as server:
+        guest.run(f"(echo | nc {GATEWAY} 9 &)")
+        with accept(server) as connection:
+            assert connection.getpeername()[0] == address
+    for command in (f"trace late {OUTSIDE}", "trace host late", "ping host late"):
+        stack.cli(*command.split())
+
+    text = (host.directory / "adopted.yaml").read_text()
+    stack.apply_text(text.replace("  edge:\n", "  edge:\n    forwards: {port: 7007, to: 'default/late:7'}\n"))
+    for client in (host.machine.path("/run/netns/lan"), own_namespace(host)):
+        with connect(client, HOST, 7007, scaled(10)) as connection:
+            assert_echoes(connection, "forwarded")
+    stack.cli("acl", "add", "vms", "--from", "any", "--tcp", "80", "--action", "deny", "--yes")
+    with pytest.raises(TimeoutError):
+        connect(own_namespace(host), address, 80, 2).close()
+
+    host.run("ip", "link", "set", "virbr0", "address", "52:54:00:00:00:99")
+    until(lambda: "Correct the network's key 'adopted'" in stack.call("status").stdout, "status notices")
+
+
+@pytest.mark.alone
+def test_a_vm_waits_for_the_spanning_tree_even_if_the_daemon_crashes(host, stack):
+    bridge = "ip link add br0 up type bridge forward_delay 400; ip link set eth0 master br0"
+    host.run("sh", "-ec", f"{LAN} {bridge}; ip address add {HOST}/24 dev br0")
+    guest = boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    host.run("ip", "link", "set", "br0", "type", "bridge", "stp_state", "1")
+    start_pings(guest, HOST, OUTSIDE)
+    file = host.directory / "br0.yaml"
+    file.write_text(stack.get("/vms:adoption?name=br0")["text"])
+    stack.cli("apply", str(file), "--yes", "--no-wait")
+    until(lambda: re.search("listening|learning", host.run("bridge", "link")), "the link waits")
+    stack.kill_daemon()
+    stack.cli("up")
+    stack.cli("apply", str(file), "--yes")
+    assert host.master(host.tap("web", MACS["web"])) == ""
+    stack.cli("ping", "host", "web")
+    stack.cli("destroy", "br0", "--yes")
+    assert_short_pauses(guest, HOST, OUTSIDE)
+    assert host.links()["br0"]["linkinfo"]["info_data"]["stp_state"] == 1
+
+
+def test_a_running_vm_learns_the_gateway_of_the_network_that_it_joins(host, stack):
+    start_default(host)
+    guest = boot(host, "web", f"{ADDRESSES['web']}/24,{GATEWAY}")
+    reaches(guest, GATEWAY)
+    former = host.links()["virbr0"]["address"]
+    assert former in guest.run("ip neigh")[1]
+    host.virsh("net-destroy", "default")
+    host.virsh("net-undefine", "default")
+    stack.apply_text(f"""
+name: t
+networks: {{vms: {{subnets: 192.168.122.0/24, gateway: {GATEWAY}, libvirt: default}}}}
+routers: {{edge: {{networks: vms}}}}
+nodes: {{br-t: {{kind: bridge}}}}
+""")
+    until(lambda: f"{GATEWAY} dev eth0 lladdr 02:" in guest.run("ip neigh")[1], "the idle guest is told")

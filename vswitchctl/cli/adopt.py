@@ -1,0 +1,81 @@
+"""The `adopt` command, which takes over a libvirt network or a Linux bridge while its VMs run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from vswitchctl.cli import init_files
+from vswitchctl.cli.apply import TIMEOUT, confirm, finish
+from vswitchctl.cli.apply_faults import print_faults
+from vswitchctl.cli.common import context
+from vswitchctl.cli.common.context import JsonOption, TimeoutOption, YesOption
+from vswitchctl.cli.common.document import plan_file
+from vswitchctl.cli.common.output import print_lines
+from vswitchctl.cli.plan import VerboseOption
+
+if TYPE_CHECKING:
+    from vswitchctl.api_client.client import Client
+
+
+def adopt(
+    ctx: typer.Context,
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="A libvirt network such as default, or a Linux bridge.")
+    ],
+    output: Annotated[
+        Path | None,
+        typer.Option("--output", "-o", metavar="FILE", help="The file to write. Default: NAME.yaml."),
+    ] = None,
+    keep_nat: Annotated[
+        bool,
+        typer.Option(
+            "--keep-nat",
+            help="Leave NAT to libvirt. This cuts no connection, but the router cannot forward ports.",
+        ),
+    ] = False,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
+    yes: YesOption = False,
+    timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
+    json: JsonOption = False,
+) -> None:
+    """Take over a libvirt network or a Linux bridge while its VMs run.
+
+    The command writes a topology file, shows the plan, asks, applies it, and checks that each VM answers.
+    It changes no XML in libvirt, and 'destroy' gives the VMs back.
+    """
+    from vswitchctl.model.views.topology_file import StarterView
+
+    with context.client(ctx) as client:
+        proposal = client.one("GET", "/vms:adoption", StarterView, name=name, keep_nat=keep_nat)
+        file = output or Path(Path(proposal.file).name)
+        if not (file.is_file() and file.read_bytes() == proposal.text.encode()):
+            init_files.check_target(file, force=force)
+            init_files.write_file(file, proposal.text, force=force)
+        print_lines([f"Wrote {file}, which you can edit and apply like any topology file."], err=json)
+        print_lines([f"note: {note}" for note in proposal.checks], err=json)
+        document, plan = plan_file(client, file, verbose=verbose)
+        confirm(plan, f"Adopt '{name}'?", yes, json, verbose, document)
+        operation = client.apply(document, name=plan.topology, expected_generation=plan.generation)
+        finish(client, operation, timeout, json, plan)
+        all_answer = _check_vms(client, plan.topology, err=json)
+        print_faults(client, plan.topology, plan.generation, operation.generation)
+    print_lines([f"To give the VMs back, run: vswitchctl destroy {plan.topology}"], err=json)
+    if not all_answer:
+        raise typer.Exit(1)
+
+
+def _check_vms(client: Client, topology: str, *, err: bool) -> bool:
+    """Print what the probes of the VMs have found, and return whether none has a fault."""
+    from vswitchctl.model.views.health import Health, HealthView
+
+    reports = [
+        one for one in client.list("/health", HealthView, kind="vm-interface") if one.topology == topology
+    ]
+    for report in reports:
+        result = "answers" if report.health == Health.OK else f"is {report.health}: {report.reason}"
+        print_lines([f"  {report.name} {result}"], err=err)
+    return not any(report.is_fault for report in reports)

@@ -1,0 +1,30 @@
+"""Find the Linux bridge from which the VMs of a network were adopted."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from vswitchctl.model.derived import derived
+from vswitchctl.model.topology import Interface, LinuxBridge, Topology
+from vswitchctl.topology.queries.vm_references import JoinedInterface
+
+
+def find_external_bridge(topology: Topology, network: str) -> str:
+    """Return the device of a network's first external Linux bridge, or '' if it has none."""
+    return _external_bridges(topology).get(network, "")
+
+
+def find_former_bridge(topology: Topology, nic: Interface) -> str:
+    """Return the Linux bridge in which a VM's NIC stays in its network without the topology, or ''."""
+    if isinstance(nic, JoinedInterface) and topology.networks[nic.network].adopted is None:
+        return ""
+    return find_external_bridge(topology, nic.network)
+
+
+@derived("nodes")
+def _external_bridges(topology: Topology) -> Mapping[str, str]:
+    bridges: dict[str, str] = {}
+    for name, node in topology.nodes.items():
+        if type(node) is LinuxBridge and node.external:
+            bridges.setdefault(node.network, node.device or name)
+    return bridges

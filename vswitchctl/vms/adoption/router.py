@@ -1,0 +1,83 @@
+"""Give an adopted libvirt network a router that leads wherever libvirt's rules have led."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from typing import Any
+
+from vswitchctl.drivers.firewall_chains import find_dropping_chains
+from vswitchctl.drivers.host_firewall import running_firewalls
+from vswitchctl.drivers.host_nat import list_dnat_targets
+from vswitchctl.drivers.libvirt.network_definition import Definition
+from vswitchctl.errors import ApplyError, UserError
+from vswitchctl.vms.adoption.draft import Draft
+
+
+def add_router(
+    draft: Draft, definition: Definition, own: IPv4Interface, used: Collection[str], *, keep_nat: bool
+) -> None:
+    taken = {own.ip, *draft.host.neighbours, *map(IPv4Address, used)}
+    taken.update(route.next_hop for route in draft.host.routes if route.next_hop)
+    taken.update(address.ip for address in draft.host.addresses)
+    draft.network["gateway"] = str(_find_free_address(own.network, taken))
+    router: dict[str, Any] = {"networks": [draft.name]}
+    draft.routers["edge"] = router
+    network = draft.candidate.network
+    takes_nat = network is not None and network.forward == "nat" and not keep_nat
+    obstacle = _find_nat_obstacle(draft, definition, own.network) if takes_nat else ""
+    if obstacle:
+        draft.notes.append(
+            f"The router leaves NAT to libvirt, because {obstacle}. It can have port forwards only if you "
+            "replace its default route with 'through_host: true'."
+        )
+    if obstacle or not takes_nat:
+        router["routes"] = [{"to": "default", "via": str(own.ip)}]
+        return
+    router["through_host"] = True
+    foreign = [interface for interface in draft.host.interfaces if not interface.owned]
+    addresses = {address.ip for interface in foreign for address in interface.addresses}
+    router["routes"] = [
+        {"to": f"{address}/32", "via": str(own.ip)}
+        for address in sorted(addresses)
+        if address not in own.network
+    ]
+    # The router opens only the devices of the default route by itself.
+    closed = {interface.name for interface in foreign} - {
+        draft.host.default_routes[0].device,
+        draft.candidate.bridge,
+    }
+    further = {route.destination for route in draft.host.routes if route.device in closed}
+    router["routes"] += [{"to": str(subnet)} for subnet in sorted(further)]
+
+
+def _find_free_address(subnet: IPv4Network, taken: Collection[IPv4Address]) -> IPv4Address:
+    """Return the highest free address among those for which the VMs have been asked."""
+    for offset in range(min(subnet.num_addresses - 2, 254), 0, -1):
+        if subnet[offset] not in taken:
+            return subnet[offset]
+    raise UserError(f"subnet {subnet} has no free address for the router", "free one of its addresses")
+
+
+def _find_nat_obstacle(draft: Draft, definition: Definition, subnet: IPv4Network) -> str:
+    """Return why traffic that libvirt's NAT carries could fail with `through_host`, or ''."""
+    try:
+        targets = list_dnat_targets()
+    except ApplyError as error:
+        return f"the host's firewall cannot be read ({error.message})"
+    others = [
+        route for route in draft.host.routes if route.destination != subnet and route.destination.prefixlen
+    ]
+    obstacles = {
+        "the network limits NAT to a device or an address": definition.has_nat_rules,
+        "the host has no single default route": len({route.device for route in draft.host.default_routes})
+        != 1,
+        "the host has further routes into the network": any(
+            route.device == draft.candidate.bridge or route.destination.overlaps(subnet) for route in others
+        ),
+        "the host's firewall forwards ports to the VMs": any(target in subnet for target in targets),
+        "the host's firewall may block the router's own way out": (
+            "firewalld" in running_firewalls() or find_dropping_chains("forward").by_default
+        ),
+    }
+    return next((reason for reason, applies in obstacles.items() if applies), "")
