@@ -17,6 +17,7 @@ from vswitchctl.cli.parsing.guesses import translate
 SECTIONS: Final = {
     "Everyday commands": {
         "init": "init",
+        "adopt": "adopt",
         "plan": "plan",
         "apply": "apply",
         "status": "status",

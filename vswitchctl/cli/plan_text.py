@@ -130,7 +130,10 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool, is_plan: bool = True
     heading = ("Impact on traffic:", "bold")
     changes = declared.traffic
     not_compared = declared.not_compared
-    if changes is None:  # The comparison did not finish, so show the changes that it found.
+    if declared.is_handover and changes is not None:
+        not_compared = ()
+        yield [heading, (" the VMs keep their network. The ACLs apply only while this topology exists.", "")]
+    elif changes is None:  # The comparison did not finish, so show the changes that it found.
         changes = declared.partial_traffic
         extent = "not computed beyond these lines" if changes else "not computed"
         remedy = " Run vswitchctl plan with --impact, or make a smaller change." if is_plan else ""

@@ -16,6 +16,10 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "help apply": "Show the help of a command.",
     },
     "init": {"init site.yaml": "Create an initial topology file."},
+    "adopt": {
+        "adopt default": "Take over libvirt's default network.",
+        "adopt br0": "Take over the VMs of a Linux bridge.",
+    },
     "validate": {
         "validate site.yaml": "List the errors and warnings.",
         "validate site.yaml --strict": "Fail on warnings too.",

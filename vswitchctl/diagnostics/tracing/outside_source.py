@@ -12,12 +12,13 @@ from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
 from vswitchctl.diagnostics.tracing.exit_host import find_way_from_host
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.document.placement import is_here, placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.topology import HostPort, Router, Topology, Uplink
+from vswitchctl.model.topology import HostPort, LinuxBridge, Router, Topology, Uplink
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
@@ -138,6 +139,9 @@ def _trace_from_host(
         if interface.network == target.network and _is_port_of(host, target.stored, split_end(end).node):
             from_port = request.model_copy(update={"source": f"{topology.name}/{end}"})
             return Traced(from_port, trace(from_port))
+    from_bridge = _through_linux_bridge(request, target, host)
+    if from_bridge is not None:
+        return Traced(from_bridge, trace(from_bridge))
     traced = _try_uplinks(request, trace, intent, target) if address_of(request.source) else None
     if traced is None or not (traced.view.delivered or uplinks_of(topology, target.network)):
         raise UserError(
@@ -146,6 +150,22 @@ def _trace_from_host(
             f"bridge: BRIDGE, interfaces: {{host0: {{network: {target.network}, ip: auto}}}}}}",
         )
     return traced
+
+
+def _through_linux_bridge(request: TraceRequest, target: Sender, host: str) -> TraceRequest | None:
+    """Return the request for a packet from the host's address on a Linux bridge in the target's network."""
+    topology = target.topology
+    for name, node in topology.nodes.items():
+        if type(node) is not LinuxBridge or not node.external or node.network != target.network:
+            continue
+        if not is_here(placement(topology).get(name, ""), host, target.stored.home):
+            continue
+        device = read_host_network().interface(node.device or name)
+        if device is not None and device.addresses:
+            source = address_of(request.source) or device.addresses[0].ip
+            packet = ",".join(filter(None, [request.packet, f"ip_src={source}"]))
+            return request.model_copy(update={"source": f"{topology.name}/{name}", "packet": packet})
+    return None
 
 
 def _networks_with(topology: Topology, address: str) -> list[str]:
@@ -188,7 +208,12 @@ def _list_uplinks(topology: Topology, source: str, *, is_to_known: bool) -> list
     """
     networks = _networks_with(topology, source)
     own = [uplink for name in networks for uplink in uplinks_of(topology, name)]
+    bridges = {
+        name: node for name, node in topology.nodes.items() if type(node) is LinuxBridge and node.external
+    }
+    own += [name for name, node in bridges.items() if node.network in networks]
     every = [name for name, node in topology.nodes.items() if isinstance(node, Uplink)]
+    every += bridges if is_to_known else ()
     if networks and not (own and is_to_known):
         every = []
     return list(dict.fromkeys([*own, *every]))

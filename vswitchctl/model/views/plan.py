@@ -204,6 +204,10 @@ class DeclaredPlan(View):
     partial_traffic: tuple[TrafficChange, ...] = Field(
         (), description="If `traffic` is null, the changes that were found before the work limit."
     )
+    is_handover: bool = Field(
+        False,
+        description="True if the change only adopts VMs or gives them back, so that they keep their network.",
+    )
     not_compared: tuple[str, ...] = Field(
         (),
         description=(
