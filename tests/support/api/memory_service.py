@@ -279,7 +279,7 @@ class MemoryService(DeclaredService):
             is_here_alone=lambda _: False,
             at_end=lambda _, call: nullcontext(call()),  # The operations have no part on the local host.
         )
-        self.health = Capability(views=lambda kinds=(), after_change=False: self.health_views)
+        self.health = Capability(views=self._list_health)
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(
@@ -318,6 +318,9 @@ class MemoryService(DeclaredService):
             attach=lambda domain, request: self.attached.append((self._domain(domain), request)),
             detach=lambda domain, mac, config: self.detached.append((self._domain(domain), mac, config)),
         )
+
+    def _list_health(self, kinds=(), after_change=False, only_faults=False):
+        return tuple(view for view in self.health_views if view.is_fault or not only_faults)
 
     def _change_acceptances(self, added: Iterable[Acceptance], removed: Iterable[WarningKey] = ()) -> None:
         self.acceptances.update((acceptance.key, acceptance) for acceptance in added)
