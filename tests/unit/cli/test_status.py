@@ -161,7 +161,9 @@ def test_apply_names_the_fault_and_succeeds(broken):
 def test_only_an_apply_that_edits_a_topology_accepts_earlier_probes(cli: CommandLine, api, monkeypatch):
     asked = []
     monkeypatch.setattr(
-        api.service.health, "views", lambda kinds, after_change: asked.append(after_change) or ()
+        api.service.health,
+        "views",
+        lambda kinds, after_change, only_faults=False: asked.append(after_change) or (),
     )
     file = cli.write_topology()
     assert cli.run("apply", "--yes", file).code == 0
