@@ -67,10 +67,10 @@ def describe_trace_history(view: TraceHistory) -> Iterator[str]:
         yield from _describe_changes(view.ended)
     elif view.certain:
         yield f"no earlier generation allowed the packet; {_describe_horizon(horizon)}"
+        if horizon.joined_vms:  # The VM may have had another port group then.
+            yield _JOINED_VMS
     else:
-        yield f"the earlier generations do not decide about the packet; {_describe_horizon(horizon)}"
-    if horizon.joined_vms:
-        yield _JOINED_VMS
+        yield f"unknown, because {_describe_horizon(horizon)}"
 
 
 def _name_period(period: TrafficPeriod, end: Turn | None) -> str:

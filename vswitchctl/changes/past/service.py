@@ -129,7 +129,10 @@ class HistoryService:
                 ended = search.describe_turn(evaluation, later)
                 return TraceHistory(ended=ended, certain=is_certain, horizon=search.horizon())
             later = evaluation
-        return TraceHistory(certain=is_certain, horizon=search.horizon())
+        horizon = search.horizon()
+        if horizon.complete and not is_certain:
+            return None  # The history neither blames a change nor rules one out.
+        return TraceHistory(certain=is_certain, horizon=horizon)
 
 
 def _with_present_vms(past: Past, version: Version) -> Stored | None:

@@ -201,7 +201,8 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
             f"'{text}' is not the name of an endpoint or an uplink",
             f"give one of these as the source: {list_some(sources)}",
         )
-    raise _unknown_endpoint_error(names.intent, text, name)
+    others = "give 'outside', 'host', an IP address or one of these endpoints:"
+    raise _unknown_endpoint_error(names.intent, text, name, others)
 
 
 def _sources_meant_by(searched: list[Stored], name: str) -> list[str]:
@@ -309,11 +310,13 @@ def _require_single_match(text: str, matches: list[tuple[Stored, str]]) -> tuple
     return matches[0]
 
 
-def _unknown_endpoint_error(intent: Intent, text: str, name: str) -> NotFound:
+def _unknown_endpoint_error(
+    intent: Intent, text: str, name: str, advice: str = "use one of these endpoints:"
+) -> NotFound:
     ends = {end for stored in intent.values() for end in stored.topology.endpoints()}
     return NotFound(
         f"endpoint '{text}' does not exist",
-        suggest_name(name, sorted(ends), "use one of these endpoints:")
+        suggest_name(name, sorted(ends), advice)
         or "to list the endpoints and their links, run: vswitchctl show links",
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from enum import IntEnum
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, Protocol
@@ -11,6 +12,7 @@ from vswitchctl.diagnostics.flows.packet_fields import parse_headers
 from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
 from vswitchctl.diagnostics.tracing.exit_host import find_way_from_host
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.diagnostics.tracing.outside_name import choose_outside_address, list_entrances
 from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.drivers.through_host.routes import RouteLookup
@@ -19,6 +21,7 @@ from vswitchctl.model.document.placement import is_here, placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import HostPort, LinuxBridge, Router, Topology, Uplink
+from vswitchctl.model.views.plan import OUTSIDE
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
@@ -59,6 +62,10 @@ class Traced(NamedTuple):
 
 def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Intent], host: str) -> Traced:
     """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
+    if OUTSIDE in (request.source, request.to) and not named_nodes(read(), OUTSIDE):
+        if request.source == OUTSIDE:
+            return _trace_from_outside(request, trace, read())
+        request = _aim_at_outside(request, read())
     address = address_of(request.source)
     try:
         return _trace_from_name(request, trace, read, host)
@@ -83,6 +90,34 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
     if traced is None:
         reason = f"no endpoint has the IP address {address}, and no uplink leads to it"
         raise UserError(reason, "to list the addresses, run: vswitchctl show addresses NETWORK")
+    return traced
+
+
+def _aim_at_outside(request: TraceRequest, intent: Intent) -> TraceRequest:
+    sender = None
+    with suppress(NotFound):  # The source need not be an endpoint.
+        sender = _find_target(intent, request.source)
+    return request.model_copy(update={"to": choose_outside_address(request, request.source, sender)})
+
+
+def _trace_from_outside(request: TraceRequest, trace: Trace, intent: Intent) -> Traced:
+    """Trace a packet from the internet, which reaches a named endpoint through NAT if it has to."""
+    target = _find_target(intent, request.to)
+    request = request.model_copy(update={"source": choose_outside_address(request, request.to, target)})
+    entrances = list_entrances(request, target) if target and not address_of(request.to) else None
+    if target and entrances:
+        own = {target.topology.name: target.stored}
+        attempts = filter(None, (_try_uplinks(entrance, trace, own, None) for entrance in entrances))
+        traced = max(attempts, key=lambda attempt: attempt.view.delivered, default=None)
+    else:
+        traced = _try_uplinks(request, trace, intent, target)
+    if traced is None:
+        raise UserError("no uplink leads in from the outside", "give an endpoint as the source")
+    if entrances == [] and not traced.view.delivered:
+        sentence = (
+            f"{traced.view.sentence}; no port forward or floating IP takes such a packet to {request.to}"
+        )
+        return traced._replace(view=traced.view.model_copy(update={"sentence": sentence}))
     return traced
 
 

@@ -11,7 +11,9 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
+from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.tables import NAT_IN_DONE, NAT_OUT_DONE
+from vswitchctl.topology.queries.through_host import find_exits
 
 TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
 """The IDs of the OpenFlow tables in which a packet continues after NAT."""
@@ -53,6 +55,17 @@ class Translation(NamedTuple):
         """Return a phrase such as 'source 10.1.0.11 becomes 198.51.100.11'."""
         before, after = self.addresses
         return f"{'source' if self.side == 'src' else 'destination'} {before} becomes {after}"
+
+    def describe_from_outside(self, topology: Topology) -> str:
+        """Return `text` without the transit address of `through_host`, which the host translates again."""
+        transits = {topology.routers[found.router].nat for found in find_exits(topology)}
+        old_address, old_port = self.before
+        new_address, _ = self.after
+        if self.side == "src" and new_address in transits:
+            return f"source {old_address} becomes the host's address"
+        if self.side == "dst" and old_address in transits and self.is_new:
+            return f"port {old_port} of the host leads to {_format_address(*self.after)}"
+        return self.text
 
 
 def _format_address(address: str, port: str) -> str:

@@ -188,7 +188,10 @@ class Judge(FlowOrigins):
         for translation in walk.translations:
             cause = self.owner(walk.steps[translation.step])
             file_and_line = self.line(*cause) if cause else ""
-            sentence += f", {translation.text}{file_and_line}"
+            owner, _ = cause or (None, 0)
+            stored = self.names.intent.get(owner.topology) if owner else None
+            text = translation.describe_from_outside(stored.topology) if stored else translation.text
+            sentence += f", {text}{file_and_line}"
         denials = list(describe_audited_denials(self, walk, step))
         if denials:
             return Decision("delivered", with_unresolved("; ".join([sentence, *denials]), walk), None)
