@@ -96,6 +96,10 @@ def split_socket_address(text: str) -> SocketAddress:
     return SocketAddress(host, port)
 
 
+NOT_IN_FILE = "added by a command"
+"""Takes the place of 'file:line' for a rule that the file does not have."""
+
+
 class SourceLine(NamedTuple):
     """The parts of 'shop.yaml:7', which is where a file declares an object."""
 

@@ -50,6 +50,7 @@ def test_allow_goes_before_the_final_rule_and_deny_goes_first(shell: CommandLine
     ]
     sources = api.service.all["pair"].document.sources
     assert [sources[f"acls/web/{number}"] for number in (2, 3, 5)] == [f"pair.yaml:{n}" for n in (3, 4, 5)]
+    assert sources["acls/web/1"] == sources["acls/web/4"] == "added by a command"
 
 
 def test_a_rule_without_effect_is_refused(shell: CommandLine, api: Served) -> None:

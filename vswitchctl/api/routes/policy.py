@@ -33,7 +33,8 @@ LinesText = Annotated[
     Query(
         description=(
             "The line numbers of the ACL rules in the topology file. Give one number for each rule, in "
-            "the order of the rules. The parameter `source` names the file. Example: '31,32,35'."
+            "the order of the rules, or 0 if the file lacks the rule. The parameter `source` names the "
+            "file. Example: '31,32,35'."
         ),
         max_length=MAX_LINES_LENGTH,
         pattern=r"^([0-9]{1,9}(,[0-9]{1,9})*)?$",

@@ -10,7 +10,7 @@ from vswitchctl.features.acl.hidden_rules import RuleId, SearchLimitReached, hid
 from vswitchctl.features.acl.rule_words import rule_words
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_source
+from vswitchctl.model.identifiers import NOT_IN_FILE, split_source
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
@@ -42,13 +42,13 @@ def insert_rule(
 def _line_numbers(stored: TopologyDocument, acl: str, *, acl_source: str, new_index: int) -> tuple[int, ...]:
     """Return the file's line number for each rule after the insertion, or () if one of them is unknown.
 
-    A rule without a line of its own, such as the new rule, gets the line of its ACL.
+    A rule that the file does not have, such as the new rule, gets the number 0.
     """
     rule_numbers = range(1, len(stored.topology.acls[acl]) + 1)
     sources = [stored.sources.get(Section.ACLS.part(acl, number)) or acl_source for number in rule_numbers]
-    sources.insert(new_index, acl_source)
-    lines = [split_source(source).line for source in sources]
-    if not all(line.isdecimal() for line in lines):
+    sources.insert(new_index, NOT_IN_FILE)
+    lines = ["0" if source == NOT_IN_FILE else split_source(source).line for source in sources]
+    if not split_source(acl_source).file or not all(line.isdecimal() for line in lines):
         return ()
     return tuple(map(int, lines))
 
