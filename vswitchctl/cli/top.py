@@ -113,7 +113,7 @@ def ordered(views: Sequence[TopView], sort: Sort) -> tuple[TopView, ...]:
         Sort.DROPS: lambda view: -view.dropped,
         Sort.NAME: lambda view: 0,
     }
-    return tuple(sorted(views, key=lambda view: (keys[sort](view), view.name)))
+    return tuple(sorted(views, key=lambda view: (keys[sort](view), view.endpoint or view.name)))
 
 
 def _print_rates(views: Sequence[TopView], by: By, json: bool) -> None:
@@ -162,7 +162,7 @@ def row(view: TopView, by: By) -> tuple[str, ...]:
     dropped = number(view.dropped / view.seconds if view.seconds > 0 else 0.0)
     if by is By.RULE:
         return (view.name, view.tenant, *received, dropped)
-    head = (view.name,) if by is not By.PORT else (view.name, view.tenant)
+    head = (view.name,) if by is not By.PORT else (view.endpoint or view.name, view.tenant)
     sent = number(view.tx_packets_per_second), number(view.tx_bytes_per_second * 8)
     return (*head, *received, *sent, dropped)
 

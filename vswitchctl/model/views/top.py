@@ -22,6 +22,7 @@ class TopView(OnHost):
     name: str
     topology: str
     tenant: str = ""
+    endpoint: str = Field("", description="The interface, uplink or Linux bridge to which a port leads.")
     entity: str = Field(
         "",
         description=(
