@@ -135,7 +135,7 @@ def test_the_way_through_a_physical_router_is_undecided(stack, connect) -> None:
     document = two_tenants(on_wan(0, 11), on_wan(1, 12, floating={address: "b"}), DENY_SSH)
     connect(document, address, {20, 21, 23, 24})
     assert isolation(stack.json("verify", "two")) == "unproven"
-    assert "→ b:eth0: undecided for icmp, tcp other through NAT" in stack.cli("verify", "two")
+    assert "→ b:eth0: undecided for icmp, other tcp ports through NAT" in stack.cli("verify", "two")
     assert stack.json("trace", "a", address, "--tcp", "23", code=1)["forth"]["verdict"] == "unknown"
 
 

@@ -58,6 +58,9 @@ def verify(
             ),
         ),
     ] = DEFAULT_TRACE_LIMIT,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="Explain the usual assumptions too.")
+    ] = False,
     json: JsonOption = False,
 ) -> None:
     """Prove that the installed flows match the topology.
@@ -83,7 +86,7 @@ def verify(
     if json:
         print_json(view)
     else:
-        print_view(view)
+        print_view(view, verbose=verbose)
     if view.status != "in-sync":
         warning_line(
             f"topology {view.topology} has the status {view.status}, so the differences may come from a "

@@ -52,6 +52,18 @@ MAX_NAMED_PAIRS = 3
 
 ACL_REASONS = (Why.RULE.value, Why.NO_RULE.value)
 
+USUAL_ASSUMPTIONS = {
+    "trusted-hosts": "root on each host",
+    "through-host": "the exit host's rules",
+    "host-port": "the users of host ports",
+    "nic-without-daemon": "NICs added without the daemon",
+    "dns": "DNS queries",
+    "undeclared-nics": "undeclared NICs",
+}
+"""What must be trusted under the assumptions that nearly every topology has, which share one line."""
+
+_PLAIN_NAMES = {f"{protocol} other": f"other {protocol} ports" for protocol in ("tcp", "udp", "sctp")}
+
 
 class Axis(NamedTuple):
     """A row or column of the reachability matrix, which represents one endpoint or a group of endpoints."""
@@ -61,7 +73,7 @@ class Axis(NamedTuple):
     ends: frozenset[str]
 
 
-def print_view(view: VerifyView) -> None:
+def print_view(view: VerifyView, *, verbose: bool) -> None:
     for tenant in dict.fromkeys(group.tenant for group in view.groups):
         _print_tenant(view, tenant)
     if view.groups:
@@ -81,9 +93,8 @@ def print_view(view: VerifyView) -> None:
     )
     for address in view.unresolved:
         print_text(f"note: the switch has not learned the MAC address of {address} yet")
-    for assumption in view.assumptions:
-        hint = " --json lists all affected objects." if len(assumption.entities) > MAX_NAMES else ""
-        print_text(f"assumed: {assumption.text}{hint}")
+    for line in _assumption_lines(view, verbose=verbose):
+        print_text(f"assumed: {line}")
     if view.protections.checked:
         print_text(protections_line(view.protections))
     print_text(f"{view.topology}: {summary(view)}")
@@ -91,6 +102,18 @@ def print_view(view: VerifyView) -> None:
         for line in view.probe.unasked:
             print_text(f"not probed: {line}")
         print_text(f"{view.topology}: {probe_summary(view.probe)}")
+
+
+def _assumption_lines(view: VerifyView, *, verbose: bool) -> Iterator[str]:
+    usual = []
+    for assumption in view.assumptions:
+        if assumption.kind in USUAL_ASSUMPTIONS and not verbose:
+            usual.append(USUAL_ASSUMPTIONS[assumption.kind])
+        else:
+            hint = " --json lists all affected objects." if len(assumption.entities) > MAX_NAMES else ""
+            yield f"{assumption.text}{hint}"
+    if usual:
+        yield f"These are trusted: {', '.join(usual)}. For the details, add --verbose."
 
 
 def assertion_line(assertion: AssertionView) -> str:
@@ -233,10 +256,14 @@ def _cell_lines(view: VerifyView, cell: CellView) -> Iterator[str]:
     is_blocked_by_acl = any(cell.why[index] in ACL_REASONS for index in blocked)
     if not passing and not is_blocked_by_acl:
         return
+    reasons = _group_by_reason(cell, blocked)
+    if not passing and not undecided and len(reasons) == 1:
+        yield f"{source} → {to}: nothing, because {next(iter(reasons))}"
+        return
     yield f"{source} → {to}: {_format_traffic(view.traffic, passing) or 'nothing'}"
-    directly = " directly" if indirect else ""
-    for reason, affected in _group_by_reason(cell, blocked).items():
-        yield f"    not {_format_traffic(view.traffic, affected)}{directly}: {reason}"
+    directly = " on the direct path" if indirect else ""
+    for reason, affected in reasons.items():
+        yield f"    blocked{directly} for {_format_traffic(view.traffic, affected)}: {reason}"
 
 
 def _group_by_reason(cell: CellView, traffic_indexes: Iterable[int]) -> dict[str, list[int]]:
@@ -271,7 +298,8 @@ def _format_traffic_names(traffic: Sequence[TrafficView], indexes: Sequence[int]
     names = []
     for name, versions in listed_versions.items():
         has_all_versions = len(versions) == checked_version_count[name]
-        names.append(name if has_all_versions else f"{name} (IPv{versions[0]})")
+        words = _PLAIN_NAMES.get(name, name)
+        names.append(words if has_all_versions else f"{words} (IPv{versions[0]})")
     return ", ".join(names)
 
 

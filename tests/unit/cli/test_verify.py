@@ -73,7 +73,7 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
         "2 b:eth0    ◐",
         "row to column: ✓ all allowed, ◐ some allowed, · blocked as intended, ? undecided, ✗ faulty",
         "b:eth0 → a:eth0: tcp 80",
-        "    not icmp, tcp other: no ACL rule of endpoint a:eth0 allows the packet (web.yaml:4)",
+        "    blocked for icmp, other tcp ports: no ACL rule of endpoint a:eth0 allows the packet (web.yaml:4)",
         (
             "tenant isolation holds: no packet of tenant red reaches tenant blue (traced packets: 12, "
             "tested endpoint pairs: 4)"
@@ -97,11 +97,13 @@ def test_only_the_selected_pairs_are_explained(cli: CommandLine, api: Served, ta
         update={"groups": groups, "cells": cells, "traffic": traffic}
     )
     lines = [
-        line for line in cli.run("verify", "pair").out.splitlines() if "→ a:eth0" in line or "not" in line
+        line
+        for line in cli.run("verify", "pair").out.splitlines()
+        if "→ a:eth0" in line or line.startswith("    ")
     ]
     assert lines == [
         "b:eth0 → a:eth0: tcp by link-local address",
-        "    not icmp, tcp directly: rule 1 of ACL web denies the packet",
+        "    blocked on the direct path for icmp, tcp: rule 1 of ACL web denies the packet",
     ] * (target == "a:eth0")
 
 
