@@ -6,6 +6,9 @@ import os
 import shlex
 from pathlib import PurePath
 
+DAEMON_LOG = "/var/lib/vswitchctl/daemon.log by default, or 'journalctl -u vswitchctl' for the service"
+"""The words by which a remedy names the daemon's log."""
+
 
 def shell_word(name: str | PurePath) -> str:
     """Return the name as one word of a shell command. A path never looks like an option."""

@@ -117,7 +117,9 @@ def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
 @pytest.mark.ci
 def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path) -> None:
     topology = with_managed_part(guide_topology(tmp_path))
-    assert "decides what passes s1, s2" in apply(stack, tmp_path, topology)
+    output = apply(stack, tmp_path, topology)
+    assert "decides what passes s1, s2" in output
+    assert "warning" not in output
     assert stack.json("flows", "s1") == []
     status = " ".join(stack.cli("status", code=1).split())
     assert "s1 is not connected to its controller" in status

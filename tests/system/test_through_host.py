@@ -181,6 +181,14 @@ def test_a_trace_agrees_with_the_host(stack, apply):
             for source in (["mail1"], ["red-exit", "--packet", f"ip_src={FAR4}"]):
                 code, output = trace(source[0], HOST4, "--tcp", "8080", *source[1:])
                 assert code == (0 if is_open else 2) and "web1" in output, output
+            for port in ("80", "8080"):
+                code, output = trace("outside", "web1", "--tcp", port)
+                assert code == (0 if is_open else 2) and "10.1.0.11:80" in output, output
+        until(lambda: "forward blocked" in stack.call("status").stdout, "status names the closed forward")
+        assert "no port forward or floating IP" in trace("outside", "web1", "--tcp", "22")[1]
+        assert f"destination {ROUTED} becomes 10.2.0.12" in trace("outside", "mail1")[1]
+        assert "source 10.1.0.11 becomes the host's address" in trace("web1", "outside")[1]
+        assert "web1:eth0" in stack.cli("top", "--once", "--interval", "0.1").split()
         assert "web1:eth0: no inbound rule allows the packet" in trace("lab1", HOST4, "--tcp", "8080")[1]
         code, output = trace("mail1", "192.168.122.2")
         assert code == 2 and "does not lead to 192.168.122.2" in output, output

@@ -8,6 +8,7 @@ from vswitchctl.cli.common.absence import find_expected_causes
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.diagnostics.health.root_causes import without_consequences
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.model.document.controllers import NO_CONTROLLER
 
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
@@ -32,6 +33,8 @@ def print_faults(client: Client, topology: str, old_generation: int, new_generat
         subject = "the other hosts" if host == "*" else f"host {host}"
         print_lines([f"warning: the health of {subject} is unknown: {reason}"], err=True)
     faults = [fault for fault in all_faults if fault.topology in ("", topology)]
+    if not old_generation:  # The controller usually starts after its bridges, and the plan has named it.
+        faults = [fault for fault in faults if fault.condition != NO_CONTROLLER]
     expected = find_expected_causes(faults, client.absent_hosts)
     root_faults = [fault for fault in without_consequences(faults) if fault.cause not in expected]
     # List each cause once. A dict keeps the last value of a key, so reading the faults backwards gives each

@@ -27,7 +27,7 @@ from vswitchctl.cli.plan_text import (
 )
 from vswitchctl.cli.rule_hits_text import rule_hit_lines
 from vswitchctl.cli.undone_text import print_undone
-from vswitchctl.cli.warning_text import accepted_lines, new_warnings
+from vswitchctl.cli.warning_text import accepted_lines, new_warnings, plan_notes
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.plurals import counted
@@ -202,6 +202,8 @@ def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = (
 def _warning_lines(view: PlanView, document: object, verbose: bool) -> Iterator[Line]:
     for warning in new_warnings(view, document, verbose=verbose):
         yield [("warning: ", "yellow"), (warning, "")]
+    for note in plan_notes(view):
+        yield [(f"note: {note}", "")]
     if verbose:
         yield from ([(text, "dim")] for text in accepted_lines(view))
     for name in view.foreign:

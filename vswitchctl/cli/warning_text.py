@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.model.warning_kinds import group_by_kind, one_line, rank, warning_line
+from vswitchctl.model.warning_kinds import NOTE_CODES, group_by_kind, one_line, rank, warning_line
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.entities import DocumentFindingView
@@ -22,9 +22,15 @@ def new_warnings(view: PlanView, document: object = None, *, verbose: bool = Fal
     """Return a plan's warnings, except those that were printed while the file (`document`) was loaded."""
     texts = []
     for warning in view.warning_details:
+        if warning.code in NOTE_CODES:
+            continue
         if document is None or not warning.in_document:
             texts.append((warning, warning_line(warning, warning.hosts)))
     return _lines(texts, lambda warning: (warning.code, _kind(warning)), verbose)
+
+
+def plan_notes(view: PlanView) -> list[str]:
+    return [warning.message for warning in view.warning_details if warning.code in NOTE_CODES]
 
 
 def status_warnings(view: StatusView, *, verbose: bool) -> list[str]:

@@ -116,6 +116,7 @@ def test_a_guess_that_reads_is_translated(typed: str, meant: str) -> None:
         ("backup", "vswitchctl db backup FILE"),
         ("stop", "vswitchctl down"),
         ("logs", "vswitchctl events"),
+        ("logs", "daemon.log"),
         ("traceroute a b", "vswitchctl trace"),
         ("pingall", "vswitchctl ping --all"),
         ("apply site.yaml --dry-run", "vswitchctl plan"),

@@ -11,7 +11,7 @@ from typing import Final
 
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import UserError
-from vswitchctl.shell_words import shell_word
+from vswitchctl.shell_words import DAEMON_LOG, shell_word
 
 LIST_VERBS: Final = ("list", "ls")
 SHOW_VERBS: Final = ("show", "get", "describe", "inspect", "info")
@@ -82,8 +82,8 @@ REMOVE_RULE: Final = f"'vswitchctl acl remove NAME' deletes a whole ACL. To dele
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
 _VIRSH: Final = "use virsh or virt-install to manage the VMs themselves"
 _LOGS: Final = (
-    "use vswitchctl events --follow for events, vswitchctl acls --log for logged packets, or journalctl -u "
-    "vswitchctl for the daemon's log"
+    "use vswitchctl events --follow for events, or vswitchctl acls --log for logged packets. The daemon's "
+    f"log is {DAEMON_LOG}"
 )
 _TRACE: Final = (
     "to trace a packet, use 'vswitchctl trace SOURCE DESTINATION'. To send real packets, use: vswitchctl "

@@ -16,6 +16,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.runtime.worker import failing_tasks
+from vswitchctl.shell_words import DAEMON_LOG
 
 
 def compile_faults(loop: LoopHandle) -> Iterator[Fault]:
@@ -79,7 +80,7 @@ def task_faults(host: str) -> Iterator[Fault]:
             check="background tasks",
             severity=Health.DEGRADED,
             reason=problem,
-            remedy="the daemon retries the task. To find the cause, read its log: journalctl -u vswitchctl",
+            remedy=f"the daemon retries the task. To find the cause, read its log, which is {DAEMON_LOG}",
             cause=processes_cause(host),
         )
 

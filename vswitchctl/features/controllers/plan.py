@@ -51,9 +51,8 @@ def _warn_of_controllers(topology: Topology) -> Iterator[WarningView]:
         yield WarningView(
             code="own-controller",
             entity=entity,
-            message=f"the controller {controller} decides what passes {', '.join(names)}, so any traffic "
-            "that this plan lists for their endpoints is only possible. It can also affect the tracked "
-            "connections of all tenants on its host",
+            message=f"the controller {controller} decides what passes {', '.join(names)}, so their traffic "
+            "needs it to run. It can also affect the tracked connections of all tenants on its host",
             concern=concerning("bridges", controller, *names),
         )
         if controller.startswith("tcp:"):

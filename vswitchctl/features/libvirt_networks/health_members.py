@@ -24,9 +24,10 @@ def libvirt_network_faults(intent: Intent, host: str, domains: ObservedDomains) 
     for name, stored in intent.items():
         for entity, refusal in stored.refused_nics.items():
             problems[Owner(name, entity)] = refusal.reason, refusal.remedy
+    is_down = domains.silent and uris <= domains.silent.keys()  # The health of libvirt reports that.
     for owner, declared in wanted.items():
         obstacle = find_obstacle(declared, uris, domains)
-        if obstacle:
+        if obstacle and not is_down:
             problems[owner] = obstacle.message, obstacle.remedy
     for owner, (problem, known_remedy) in sorted(problems.items()):
         remedy = known_remedy or f"to see the details, run: vswitchctl show topology {owner.topology}"
