@@ -39,6 +39,7 @@ from tests.support.web_ui_map import show_path
 
 OpenOffice = Callable[..., Office]
 
+OFFERED_RULE = "Allow this port from the outside"
 NAT_LINE_END = "this address.\n"
 
 
@@ -217,8 +218,31 @@ def test_a_forward_gets_a_warning_only_if_an_acl_blocks_it(open_office: OpenOffi
     notices = preview(page).locator(".notice")
     expect(notices.filter(has_text="ACL")).to_have_count(0)
     button(page, "Back").click()
-    fill_form(page, {"Outside port": "23"})
+    fill_form(page, {"Outside port": "23", OFFERED_RULE: False})
     expect(preview(page).locator(".notice")).to_contain_text("ACL")
+
+
+def test_a_forward_brings_its_rule_and_overrides_no_particular_one(open_office: OpenOffice) -> None:
+    particular = "    - {direction: in, action: deny, protocol: tcp, ports: 23}\n"
+    final = "    - {direction: in, action: deny}\n"
+    office = open_office((POSTGRES_RULE, POSTGRES_RULE + particular + final))
+    page = office.page
+    show(page, "routers/nat")
+    button(page, "Add port forward").click()
+    fill_form(page, {"Outside port": "23", "Target": "db1"})
+    expect(field(page, OFFERED_RULE)).not_to_be_checked()
+    submit_form(page, {"Target port": "22"})
+    rule = "    - {direction: in, action: allow, protocol: tcp, ports: 22, from: outside}\n"
+    assert particular + rule + final in office.run("vswitchctl export office")
+    office.wait_until_open("provider", NAT_ADDRESS, 23)
+    assert not office.connects("app", DATABASE, 22)
+
+    for width in (1280, 900):
+        page.set_viewport_size({"width": width, "height": 2000})
+        show(page, "networks")
+        expect(button(page, "Delete network web")).to_be_in_viewport(ratio=0.99)
+        show(page, "node/office/db1")
+        expect(button(page, "Delete rule 1 of ACL postgres")).to_be_in_viewport(ratio=0.99)
 
 
 def test_a_form_that_cannot_be_loaded_asks_for_a_reload(open_office: OpenOffice) -> None:

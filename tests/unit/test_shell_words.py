@@ -84,7 +84,7 @@ PLAIN_IN_FILE: dict[str, set[str]] = {
     "lab/lab.py": {"self.name"},
     "pki/authority.py": {"flags"},
     "pki/private_file.py": {"os.geteuid()"},
-    "starter/templates.py": {"network_names(template)[0]"},
+    "starter/templates.py": {"_written_names(proposal)[0]"},
     "topology/formats/mininet_import/notes.py": {"file"},
 }
 """Other values that are plain, or that were quoted in an earlier step."""

@@ -11,8 +11,8 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.support.browser import rows, show
-from tests.support.browser_editor import apply_and_keep, button
-from tests.support.browser_forms import change_with_button, change_with_form, field, submit_form
+from tests.support.browser_editor import apply_and_keep, button, preview
+from tests.support.browser_forms import change_with_button, change_with_form, field, fill_form, submit_form
 from tests.support.daemon.web_ui import page_of, run_script
 from tests.support.scenarios.everyday_tasks import ECHO_PORT, WITH_VMS, Office, do_everyday_tasks
 from tests.support.vms.console import Console
@@ -69,20 +69,34 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         show(page, "networks")
         expect(page.locator("h1")).to_have_text("Networks")
         button(page, "Create a network for VMs").click()
+        fill_form(page, {"Name": "no", "Subnet": "10.7.0.0/28"})  # In YAML, this name needs quotes.
+        expect(preview(page).locator(".plan-declared")).to_contain_text("10.7.0.14/28")
+        expect(page.locator(".plan-declared")).to_contain_text("network no")
+        expect(page.locator(".diff")).to_be_hidden()
+        button(page, "Back").click()
+        fill_form(page, {"Name": "vms", "Subnet": ""})
+        preview(page)
         expect(page.locator(".plan-declared")).to_contain_text("through_host, which implies")
         expect(page.locator(".plan-declared")).not_to_contain_text("uplink")
         apply_and_keep(page)
         expect(button(page, "Create a network for VMs")).to_have_count(0)
         assert stack.cli("export", "local") == starter
         assert "name: local2" in stack.get("/topologies:starter")["text"]
-        change_with_form(page, "Add network", {"Name": "more", "Subnets": "10.9.0.0/24"})
+        expect(rows(page, "Networks")).to_have_count(1)
+        button(page, "Add network").click()
+        fill_form(page, {"Name": "more", "Subnets": "10.9.0.0/24"})
+        effects = preview(page).locator(".plan-traffic li")
+        expect(effects.first).to_contain_text("gained")
+        expect(effects.last).to_contain_text("only if the new subnet is in use outside")
+        apply_and_keep(page)
         until(lambda: "more" in host.virsh("net-list"), "libvirt has the second network too")
 
-        host.define("vm1", Nic(MAC, kind="network", source="vms"))
+        host.define("vm1", Nic(MAC, kind="network", source="more"))
         with closing(host.boot("vm1")) as console:
             address = request_lease(console)
             assert console.succeeds("httpd -p 22 -h /www")
         until(lambda: host.succeeds(*fetch, f"{address}:22"), "the host reaches the port of SSH")
+        assert host.succeeds(*fetch, address)
         show(page, "node/local/vm1")
         expect(rows(page, "Interfaces").get_by_role("link").first).to_have_text("vm1")
         show_path(page, "host", "vm1")
@@ -90,14 +104,20 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         expect(page.locator(".verdict")).not_to_contain_text(MAC)
 
         show(page, "routers/nat")
-        change_with_form(page, "Add port forward", {"Outside port": "8080", "Target": "vms/vm1:80"})
+        offer = "Allow this port from the outside"
+        change_with_form(page, "Add port forward", {"Outside port": "8080", "Target": "vm1:80", offer: False})
         expect(page.get_by_role("table")).to_contain_text("host's address tcp 8080")
         assert not fetch_from_lan()
-        show(page, "acls")
-        change_with_form(page, "Add rule", {"ACL": "vms", "Protocol": "tcp", "Ports": "80"})
+        change_with_form(page, "Change the forward of tcp port 8080", {offer: True})
         until(fetch_from_lan, "the forward leads to the VM")
         show_path(page, "host", "192.0.2.20", protocol="tcp", port=8080)
         expect(page.locator(".verdict")).to_contain_text("reaches vm1")
+
+        show(page, "networks")
+        before = stack.cli("export", "local")
+        change_with_form(page, "Add network", {"Name": "a-third-long-name", "Subnets": "10.8.0.0/24"})
+        change_with_button(page, "Delete network a-third-long-name")
+        assert stack.cli("export", "local") == before
     host.virsh("destroy", "vm1")
 
 

@@ -175,13 +175,15 @@ def _changed_traffic_lines(
     openings = [change for change in changes if _is_opening(change)]
     open_to_all = [change for change in openings if change.source == "outside"]
     open_to_some = [change for change in openings if change.source != "outside"]
-    losses = [change for change in changes if not change.gained]
+    losses = [change for change in changes if not change.gained and not change.new_subnet]
+    hidden = [change for change in changes if change.new_subnet]
     other_gains = [change for change in changes if change.gained and not _is_opening(change)]
     sections = (
         _TrafficSection("gained", "bold yellow", limit=MAX_LINES, changes=open_to_all),
         _TrafficSection("gained", "bold yellow", limit=FEW_LINES, changes=open_to_some),
         _TrafficSection("lost", "red", limit=FEW_LINES, changes=losses),
         _TrafficSection("gained", "green", limit=FEW_LINES, changes=other_gains),
+        _TrafficSection("lost", "", limit=FEW_LINES, changes=hidden),
     )
     is_shortened = False
     for section in sections:
@@ -299,6 +301,8 @@ def pairs_text(change: ChangedPairs) -> str:
         parts.append("also for VMs that join later")
     if not change.certain:
         parts.append("not certain")
+    if change.new_subnet:
+        parts.append("which matters only if the new subnet is in use outside")
     return ", ".join(parts)
 
 

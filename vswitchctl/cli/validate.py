@@ -81,10 +81,13 @@ def _print_assertions(topology: Topology) -> None:
 
 
 def _summary(topology: Topology) -> str:
+    from vswitchctl.topology.queries.through_host import find_exits
+
+    implied = len(find_exits(topology))  # `through_host` adds a network, an uplink and its link.
     counts = (
-        (len(topology.networks), "network"),
-        (len(topology.nodes), "node"),
-        (len(topology.links), "link"),
+        (len(topology.networks) - implied, "network"),
+        (len(topology.nodes) - implied, "node"),
+        (len(topology.links) - implied, "link"),
     )
     texts = ", ".join(counted(count, noun) for count, noun in counts)
     return f"topology '{topology.name}' is valid: {texts}"

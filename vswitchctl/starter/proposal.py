@@ -119,7 +119,8 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
         interfaces=tuple(interface for interface in host.interfaces if interface.name != host_device),
         routes=tuple(route for route in host.routes if route.device != host_device),
     )
-    subnets = inside_subnets(1 if request.template is Template.NAT else 2, rest_of_host, taken)
+    network_count = 1 if request.template is Template.NAT else 2
+    subnets = [request.subnet] if request.subnet else inside_subnets(network_count, rest_of_host, taken)
     return Proposal(
         request=request,
         subnets=tuple(subnets),

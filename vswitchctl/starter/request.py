@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from ipaddress import IPv4Address, ip_interface
+from ipaddress import IPv4Address, IPv4Network, ip_interface
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX
@@ -35,10 +35,15 @@ class Request:
     outside_address: IPv4Address | None = None
     outside_prefix: int | None = None
     next_hop: IPv4Address | None = None
+    network: str = "vms"
+    subnet: IPv4Network | None = None
+    """The web UI can choose the name and the subnet of the network in the template 'nat'."""
 
     def __post_init__(self) -> None:
         if not is_name(self.name):
             raise UserError(f"--name: '{self.name}' is not a valid name", NAME_RULE)
+        if not is_name(self.network):
+            raise UserError(f"'{self.network}' is not a valid name of a network", NAME_RULE)
         for option, device in (("--interface", self.interface), ("--underlay", self.underlay)):
             if device is not None and not is_device_name(device):
                 raise UserError(
@@ -118,6 +123,17 @@ def parse_outside_address(text: str | None) -> tuple[IPv4Address | None, int | N
             "write the address like 192.0.2.10/24",
         )
     return parse_address("--outside-address", address), int(prefix) if slash else None
+
+
+def parse_subnet(text: str) -> IPv4Network:
+    remedy = "give an IPv4 subnet with at least 8 addresses, such as 10.1.0.0/24"
+    try:
+        subnet = IPv4Network(text)
+    except ValueError as error:
+        raise UserError(f"'{text}' is not an IPv4 subnet", remedy) from error
+    if subnet.num_addresses < 8:
+        raise UserError(f"the subnet {subnet} has no room for a gateway, the host and VMs", remedy)
+    return subnet
 
 
 def parse_address(option: str, text: str | None) -> IPv4Address | None:

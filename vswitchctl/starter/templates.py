@@ -29,8 +29,8 @@ NAT_ACLS: Final = """\
 # An ACL denies all traffic that no rule allows. Replies need no rule.
 # If an ACL has no rule for a direction (in or out), all traffic in that direction is allowed.
 acls:
-  vms:
-    - {direction: in, action: allow, from: {network: vms}}
+  NETWORK:
+    - {direction: in, action: allow, from: {network: NETWORK}}
     - {direction: in, action: allow, protocol: tcp, ports: [22]}
     - {direction: out, action: allow}"""
 
@@ -61,10 +61,21 @@ def render(proposal: Proposal, *, with_schema: bool) -> str:
         _networks(proposal),
         _router(proposal),
         _single_host_nodes(proposal) if proposal.request.template is Template.NAT else _site_nodes(proposal),
-        [NAT_ACLS if proposal.request.template is Template.NAT else SITE_ACLS],
+        [_acls(proposal)],
     )
     paragraphs = ["\n".join(lines) for lines in sections]
     return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
+
+
+def _written_names(proposal: Proposal) -> tuple[str, ...]:
+    request = proposal.request
+    return (_quote(request.network),) if request.template is Template.NAT else network_names(request.template)
+
+
+def _acls(proposal: Proposal) -> str:
+    if proposal.request.template is Template.NAT:
+        return NAT_ACLS.replace("NETWORK", _quote(proposal.request.network))
+    return SITE_ACLS
 
 
 def _quote(text: str) -> str:
@@ -93,7 +104,7 @@ def _header(proposal: Proposal, with_schema: bool) -> Iterator[str]:
     yield f"# This file describes {TITLES[template]}.{review}"
     yield "# You do not need to list VMs in this file. To connect a VM, give libvirt the network's name:"
     yield "#"
-    yield f"#   virt-install --network network={network_names(template)[0]} ..."
+    yield f"#   virt-install --network network={_written_names(proposal)[0]} ..."
     yield ""
     yield f"name: {_quote(proposal.request.name)}"
     yield ""
@@ -137,7 +148,7 @@ def _mtu_setting(proposal: Proposal) -> dict[str, str]:
 
 def _networks(proposal: Proposal) -> Iterator[str]:
     yield "networks:"
-    for position, name in enumerate(network_names(proposal.request.template)):
+    for position, name in enumerate(_written_names(proposal)):
         subnet = proposal.subnets[position]
         comment_by_setting = {
             f"subnets: [{subnet}]": "",
@@ -151,7 +162,7 @@ def _networks(proposal: Proposal) -> Iterator[str]:
         for setting, comment in comment_by_setting.items():
             # All networks have the same settings, so only the first network explains them.
             if comment and position == 0:
-                yield f"    {setting:<38}# {comment}"
+                yield f"    {setting:<37} # {comment}"
             else:
                 yield f"    {setting}"
     yield from _outside_network(proposal)
@@ -172,7 +183,7 @@ def _outside_network(proposal: Proposal) -> Iterator[str]:
 
 
 def _router(proposal: Proposal) -> Iterator[str]:
-    networks = network_names(proposal.request.template)
+    networks = _written_names(proposal)
     yield "routers:"
     yield "  edge:"
     yield f"    networks: [{', '.join(networks)}]"
@@ -194,7 +205,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
 
 def _forward_example(network: str, address: str) -> Iterator[str]:
     yield f"    # Uncomment the next line to forward port 2222 of {address} to the SSH port of the VM vm1."
-    yield f'    # forwards: [{{port: 2222, to: "{network}/vm1:22"}}]'
+    yield f'    # forwards: [{{port: 2222, to: "{yaml.safe_load(network)}/vm1:22"}}]'
     yield "    # The VM's ACL must also allow the port to which you forward."
 
 
@@ -228,7 +239,10 @@ def _single_host_nodes(proposal: Proposal) -> Iterator[str]:
     yield "  host:"
     yield "    kind: host-port"
     yield f"    bridge: {proposal.bridge}"
-    yield f"    interfaces: {{{proposal.host_device}: {{network: vms, ip: {proposal.subnets[0][250]}/24}}}}"
+    (subnet,) = proposal.subnets
+    address = subnet[min(250, subnet.num_addresses - 2)]
+    settings = f"network: {_quote(proposal.request.network)}, ip: {address}/{subnet.prefixlen}"
+    yield f"    interfaces: {{{proposal.host_device}: {{{settings}}}}}"
     yield from _uplink(proposal, "wan", "uplink", "network: outside", f"bridge: {proposal.bridge}")
 
 

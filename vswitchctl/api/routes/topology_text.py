@@ -19,7 +19,7 @@ from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, StarterView, TopologyFileView
 from vswitchctl.starter.proposal import propose
-from vswitchctl.starter.request import Request
+from vswitchctl.starter.request import Request, parse_subnet
 from vswitchctl.starter.templates import render
 from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.formats.input_files import FORMATS
@@ -43,12 +43,19 @@ def schema() -> Response:
 
 
 @router.get(":starter", operation_id="get_starter_file")
-def starter(host: HostDep) -> StarterView:
+def starter(
+    host: HostDep,
+    network: Annotated[str, Query(description="The name of the network for VMs.")] = "vms",
+    subnet: Annotated[
+        str, Query(description="Its IPv4 subnet. Default: one that the host does not use.")
+    ] = "",
+) -> StarterView:
     """Return the file that `init` would write on this host, under a name that no topology has."""
     taken = {topology.name for topology in host.inventory.topologies()}
     names = chain(["local"], (f"local{number}" for number in count(2)))
     name = next(name for name in names if name not in taken)
-    proposal = propose(Request(name=name), read_host_network(), host.name, {})
+    request = Request(name=name, network=network, subnet=parse_subnet(subnet) if subnet else None)
+    proposal = propose(request, read_host_network(), host.name, {})
     content = render(proposal, with_schema=False)
     return StarterView(file=f"{name}.yaml", text=content, checks=tuple(proposal.checks))
 

@@ -23,6 +23,7 @@ from vswitchctl.reachability.outside import exit_only_addresses
 from vswitchctl.reachability.parties import count_pairs, find_pair
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.stations import Station
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
@@ -92,13 +93,14 @@ def count_line_steps(found: Difference) -> int:
 def _rank(line: Line) -> tuple[int, ...]:
     """Sort openings from the outside first, and then losses, beginning with those between two LANs.
 
-    Among equals, certain lines, outside sources and big lines come first.
+    Among equals, certain lines, outside sources and big lines come first. The last lines are about the
+    outside addresses that a new network hides, which are rarely in use.
     """
     change = line.change
     is_opening = change.gained and change.networks[0] == OUTSIDE
     # Such a loss is a side effect of an ACL, which the file does not suggest.
     is_between_lans = all(station.port.is_uplink for station in line.stations)
-    kind = not is_opening, change.gained, change.gained or not is_between_lans
+    kind = change.new_subnet, not is_opening, change.gained, change.gained or not is_between_lans
     return *kind, not change.certain, change.source != OUTSIDE, -change.pairs
 
 
@@ -187,6 +189,8 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         return None
     path = subject.path
     is_future = sender.is_future or receiver.is_future
+    packets = example.packets
+    moves_inside = _moves_inside(sender, packets.sources) or _moves_inside(receiver, packets.targets)
     change = TrafficChange(
         gained=subject.gained,
         traffic=_describe_traffic(services, path, sender, receiver),
@@ -201,6 +205,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         to_addresses=subject.receivers.addresses,
         inside_port=path.inside_port,
         certain=subject.is_certain,
+        new_subnet=moves_inside and not subject.gained,
         involved=_find_involved((receiver, receivers), (sender, senders)),
         all_traffic=path.kind <= AddressKind.OTHER and is_all_traffic(services),
         any_address=subject.senders.is_widened or subject.receivers.is_widened,
@@ -209,6 +214,15 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
     )
     return Line(change, example, pair, services, _KIND_WORDS[path.kind], is_future, ending)
+
+
+def _moves_inside(group: Group, ids: Ranges) -> bool:
+    """Check whether the addresses behind an uplink all belong to networks that the change adds."""
+    if not group.port.is_uplink or group.before is None or group.after is None:
+        return False
+    added = without_keys(group.after.site.topology.networks, group.before.site.topology.networks)
+    new_addresses = Ranges.union(subnets(network.subnets) for network in added.values())
+    return not ids - new_addresses
 
 
 def _find_involved(*sides: tuple[Group, list[Station]]) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.entities import GenerationView, NetworkView
 from vswitchctl.topology.queries.dhcp import domain_of
+from vswitchctl.topology.queries.through_host import find_exits
 
 StatusOf = Callable[[Iterable[Owner]], tuple[Status, str]]
 """A `StatusOf` function returns the worst sync status among the given objects, with its reason."""
@@ -29,6 +30,7 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
     for link in topology.links:
         for end in link.ends:
             links_by_end[end].append(link_id(link))
+    transits = {topology.routers[found.router].outside for found in find_exits(topology)}
     for name, network in topology.networks.items():
         # A network's status includes the links of its endpoints.
         entities = [Section.NETWORKS.id(name)]
@@ -45,6 +47,7 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
             endpoints=len(ends_by_network[name]),
             routers=tuple(router for router, spec in topology.routers.items() if name in spec.networks),
             dhcp=domain_of(name, network) if network.dhcp is not None else "",
+            transit=name in transits,
             status=status,
             reason=reason,
         )

@@ -134,6 +134,9 @@ class ChangedPairs(View):
     involved: tuple[str, ...] = Field(
         (), description="A few endpoints, of which each pair has at least one. Empty if there are too many."
     )
+    new_subnet: bool = Field(
+        False, description="True if a loss concerns only outside addresses that now belong to a new network."
+    )
     later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
     all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")
     any_address: bool = Field(

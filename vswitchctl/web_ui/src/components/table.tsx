@@ -14,6 +14,8 @@ import { Empty, Loading } from "./layout";
 const ROW_HEIGHT = 38;
 const LINE_HEIGHT = 17;
 const COLUMN_UNIT = 100;
+/** In a narrow window, a unit of text shrinks to this many pixels before the table scrolls. */
+const MIN_COLUMN_UNIT = 88;
 const ROWS_PER_PHONE_PAGE = 50;
 
 /** The rendered rows change in steps of this size, and at least one step is rendered on either side. */
@@ -27,7 +29,7 @@ export interface Column<Row> {
   /** Return the value by which the column is sorted and filtered. */
   value: (row: Row) => string | number | null | undefined;
   render?: (row: Row) => ComponentChildren;
-  /** The share of the table's width. The default is 1, which is at least 100 pixels. */
+  /** The share of the table's width. The default is 1, which is 100 pixels in a column of buttons. */
   width?: number;
   numeric?: boolean;
   /** Whether a long text continues on further lines, as far as the height of the row allows. */
@@ -102,7 +104,7 @@ export function Table<Row>(props: TableProps<Row>) {
       key={column.title}
       scope="col"
       class={column.numeric ? "numeric" : ""}
-      style={{ width: `${(100 * (column.width ?? 1)) / totalWidth(columns)}%` }}
+      style={{ width: widthOf(column, columns) }}
       aria-sort={column === sortColumn ? sortDirection : undefined}
     >
       {column.title ? (
@@ -153,6 +155,11 @@ function totalWidth<Row>(columns: Column<Row>[]): number {
   return columns.reduce((sum, column) => sum + (column.width ?? 1), 0);
 }
 
+/** Buttons cannot shrink, so their column has a fixed width. */
+function widthOf<Row>({ title, width = 1 }: Column<Row>, columns: Column<Row>[]): string {
+  return title ? `${(100 * width) / totalWidth(columns)}%` : `${width * COLUMN_UNIT}px`;
+}
+
 type RowsProps<Row> = TableProps<Row> & { headings: ComponentChildren };
 
 /** Render the rows near the scroll position. This is a separate component so that scrolling does not sort. */
@@ -164,7 +171,7 @@ function VisibleRows<Row>(props: RowsProps<Row>) {
   const spacer = (rowCount: number) =>
     rowCount > 0 && <tr aria-hidden="true" style={{ height: `${rowCount * rowHeight}px` }} />;
   const style = {
-    minWidth: `${totalWidth(columns) * COLUMN_UNIT}px`,
+    minWidth: `${totalWidth(columns) * MIN_COLUMN_UNIT}px`,
     "--row-height": `${rowHeight}px`,
     "--lines": String(Math.floor(rowHeight / LINE_HEIGHT)),
   };

@@ -53,8 +53,8 @@ export async function loadFile(topology: string, generation?: number): Promise<A
 }
 
 /** Return the file that `vswitchctl init` would write on the daemon's host. */
-export async function loadStarter() {
-  const { file, text, checks } = await body(api.GET("/topologies:starter"));
+export async function loadStarter(query: { network?: string; subnet?: string } = {}) {
+  const { file, text, checks } = await body(api.GET("/topologies:starter", { params: { query } }));
   return { ...decodeText(file, text), checks };
 }
 

@@ -13,7 +13,7 @@ import "./editor.css";
 const Editor = lazy(async () => (await import("./editor_view")).Editor);
 const History = lazy(async () => (await import("./history_view")).History);
 const UndoDialog = lazy(async () => (await import("./review_dialog")).UndoDialog);
-const StarterDialog = lazy(async () => (await import("./review_dialog")).StarterDialog);
+const StarterDialog = lazy(async () => (await import("./start_dialogs")).StarterDialog);
 const StartAuditDialog = lazy(async () => (await import("./audit_dialogs")).StartAuditDialog);
 const SuggestionsDialog = lazy(async () => (await import("./audit_dialogs")).SuggestionsDialog);
 

@@ -143,9 +143,12 @@ function trafficEntry(change: Traffic, topology: string) {
     change.through_host && "through the host's address",
     change.inside_port && `inside port ${change.inside_port}`,
     change.certain === false && "not certain",
+    change.new_subnet && "matters only if the new subnet is in use outside",
   ].filter(Boolean);
   return (
-    <div class={`impact ${gained ? "impact-gained" : "impact-lost"}`}>
+    <div
+      class={`impact ${gained ? "impact-gained" : "impact-lost"} ${change.new_subnet ? "impact-minor" : ""}`}
+    >
       <span class="impact-arrow">
         <Badge tone={toneOf(change)}>{gained ? "gained" : "lost"}</Badge> <b>{change.traffic}</b>
         {details.length > 0 && ` (${details.join(", ")})`}
@@ -171,7 +174,8 @@ function trafficEntry(change: Traffic, topology: string) {
 }
 
 /** New access from the outside is no good news, so it has the tone of a warning. */
-function toneOf({ gained, networks }: Traffic) {
+function toneOf({ gained, networks, new_subnet: isMinor }: Traffic) {
+  if (isMinor) return "neutral";
   if (!gained) return "bad";
   return networks[0] === "outside" ? "warn" : "ok";
 }

@@ -13,7 +13,6 @@ import {
   loadDocument,
   loadFile,
   loadHistory,
-  loadStarter,
   type TextFile,
 } from "./files";
 
@@ -25,6 +24,8 @@ export interface Proposal {
   plan: Schemas["PlanView"];
   before?: AppliedFile;
   after?: TextFile;
+  /** Whether the daemon has written the whole text, which the user therefore need not read. */
+  isGenerated?: boolean;
   warnings: string[];
   /** The notes about declarations of the new text that have no effect. */
   notes?: Finding[];
@@ -111,12 +112,12 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   };
 }
 
-export async function proposeStarter(): Promise<Proposal> {
-  const { checks = [], ...file } = await loadStarter();
+export async function proposeStarter({
+  checks = [],
+  ...file
+}: TextFile & { checks?: string[] }): Promise<Proposal> {
   const proposal = await proposeText(file);
-  if (checks.length)
-    proposal.warnings.push(...checks, "To change this file, choose New topology in the Editor.");
-  return proposal;
+  return { ...proposal, isGenerated: true, warnings: [...proposal.warnings, ...checks] };
 }
 
 /** The errors that the edits of a form would leave in the file. */

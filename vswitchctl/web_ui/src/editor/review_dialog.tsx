@@ -11,7 +11,7 @@ import { DiffView } from "./diff_view";
 import { describeError, Failure, useTask, Warnings } from "./feedback";
 import { baseName, loadHistory } from "./files";
 import { PlanSummary } from "./plan_summary";
-import { nameGeneration, type Proposal, proposeStarter, proposeUndo } from "./proposals";
+import { nameGeneration, type Proposal, proposeUndo } from "./proposals";
 
 const TIMER_MINUTES = [1, 5, 15];
 const DEFAULT_TIMER_MINUTES = 5;
@@ -93,10 +93,6 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
   );
 }
 
-export function StarterDialog(props: Pick<Props, "title" | "onClose">) {
-  return <ReviewDialog {...props} propose={proposeStarter} />;
-}
-
 /** Review the undo of the last change. */
 export function UndoDialog({
   topology,
@@ -127,13 +123,23 @@ function Details({ proposal, warnings }: { proposal: Proposal; warnings: string[
     entity && code !== "validation" ? code : text,
   );
   const hostWarnings = [...kinds.values()].map((kind) => kind.map(({ text }) => text));
+  const diff = after && (
+    <DiffView file={baseName(after.file)} before={before?.text ?? ""} after={after.text} />
+  );
   return (
     <>
       <Warnings warnings={[...warnings, ...proposal.warnings, ...hostWarnings]} />
       {before && !before.original && (
         <Notice tone="info">The current text is regenerated. {before.reason}</Notice>
       )}
-      {after && <DiffView file={baseName(after.file)} before={before?.text ?? ""} after={after.text} />}
+      {proposal.isGenerated ? (
+        <details>
+          <summary>The new file</summary>
+          {diff}
+        </details>
+      ) : (
+        diff
+      )}
       <PlanSummary plan={plan} />
       {!isOperator.value && <Notice tone="info">You need the operator role to apply a change.</Notice>}
     </>

@@ -5,7 +5,8 @@ import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
 import { matchesAll, rulesOf } from "./acl_facts";
 import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, type Subject, withDefault } from "./form";
-import { addressesOf, endpointChoices, listSome, namesOf, type Nic } from "./names";
+import { askForwardRules, type Receiver } from "./forward_rule";
+import { addressesOf, endpointChoices, listSome, namesOf, type Nic, referenceTo } from "./names";
 
 type NatRow = Pick<Schemas["NatView"], "router" | "address" | "protocol" | "port">;
 
@@ -20,9 +21,22 @@ function askRouter(form: Form, fixedRouter?: string): string {
   return fixedRouter ?? form.ask("router", { label: "Router", choices });
 }
 
-function targetQuestion({ subject }: Form, router: string) {
+function nicsBehind({ subject }: Form, router: string): Nic[] {
   const networks = asList(valueAt(subject.topology, ["routers", router, "networks"]));
-  const choices = endpointChoices(subject.interfaces.filter((nic) => networks.includes(nic.network)));
+  return subject.interfaces.filter((nic) => networks.includes(nic.network));
+}
+
+/** Put the network before the bare name of a joined VM, as the file requires, unless the name is ambiguous. */
+function completeTarget(form: Form, router: string, target: string): string {
+  const [, name] = TARGET.exec(target)!;
+  const named = nicsBehind(form, router).filter((nic) => [nic.node, nic.domain].includes(name));
+  const isOneVm =
+    new Set(named.map(referenceTo)).size === 1 && named[0].portgroup && named[0].domain === name;
+  return isOneVm ? `${named[0].network}/${target}` : target;
+}
+
+function targetQuestion(form: Form, router: string) {
+  const choices = endpointChoices(nicsBehind(form, router));
   return {
     label: "Target",
     control: "text",
@@ -59,7 +73,16 @@ function warnOfAcls({ subject, warnings }: Form, targets: string[], exposed: str
     );
 }
 
-function askTargets(forward: Entry, router: string): void {
+function findReceivers(form: Form, router: string, target: string, outsidePorts: string): Receiver[] {
+  const [, name, ports = outsidePorts] = TARGET.exec(target)!;
+  const nics = nicsBehind(form, router).filter((nic) => isTarget(nic, target));
+  if (nics.length || !name.includes("/")) return nics.map((nic) => ({ acls: nic.acls, ports, nic }));
+  const network = form.subject.topology.networks?.[name.split("/")[0]];
+  return [{ acls: network?.portgroups?.default?.acls ?? [], ports }];
+}
+
+/** Ask for the targets, and return them with their ports. */
+function askTargets(forward: Entry, router: string): string[] {
   const { form } = forward;
   const stored = asList(forward.get("to")).map((text) => TARGET.exec(String(text))!);
   // Targets with different ports keep them in the text.
@@ -83,23 +106,32 @@ function askTargets(forward: Entry, router: string): void {
   const targets = names
     .split(",")
     .map((name) => name.trim())
-    .filter(Boolean);
+    .filter(Boolean)
+    .map((name) => completeTarget(form, router, name));
   const texts = targets.map((name) => (port ? `${name}:${port}` : name));
-  if (names === initial && port === initialPort) return;
+  if (names === initial && port === initialPort) return texts;
   forward.set("to", texts.length === 1 && !stored.length ? texts[0] : texts);
   warnOfAcls(form, targets, "the target port");
+  return texts;
 }
 
 function askForward(forward: Entry, router: string): FileEdit[] {
   const hint = "For example 8080 or 8000-8100";
-  forward.ask("port", { label: "Outside port", hint, isRequired: true, isNarrow: true }, NUMBER_OR_WORD);
+  const ports = forward.ask(
+    "port",
+    { label: "Outside port", hint, isRequired: true, isNarrow: true },
+    NUMBER_OR_WORD,
+  );
   const choices = ["tcp", "udp", "sctp"];
   const protocol = forward.ask(
     "protocol",
     { label: "Protocol", choices, isNarrow: true },
     withDefault("tcp"),
   );
-  askTargets(forward, router);
+  const receivers = askTargets(forward, router).flatMap((target) =>
+    findReceivers(forward.form, router, target, ports),
+  );
+  const rules = askForwardRules(forward.form, receivers, protocol);
   forward.ask("address", { label: "Outside address", placeholder: "that of the router", isNarrow: true });
   if (protocol !== "tcp") forward.drop("check");
   else
@@ -110,7 +142,7 @@ function askForward(forward: Entry, router: string): FileEdit[] {
       isNarrow: true,
     });
   forward.askDescription();
-  return forward.edits();
+  return [...forward.edits(), ...rules];
 }
 
 function forwardsOf({ subject }: Form, router: string) {
@@ -148,7 +180,8 @@ function askFloatingIp(form: Form, router: string, former = ""): FileEdit[] {
   const parent = ["routers", router, "floating"];
   const initial = String(valueAt(form.subject.topology, [...parent, former]) ?? "");
   const address = form.askName(parent, { label: "Outside address" }, former);
-  const value = form.ask("target", { ...targetQuestion(form, router), initial, path: [...parent, address] });
+  const typed = form.ask("target", { ...targetQuestion(form, router), initial, path: [...parent, address] });
+  const value = typed && completeTarget(form, router, typed);
   if (address === former && value === initial) return [];
   warnOfAcls(form, [value], "every port that no rule blocks");
   const removal: FileEdit[] =

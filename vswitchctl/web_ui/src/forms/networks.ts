@@ -4,6 +4,7 @@ import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
 import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, splitList, WORDS } from "./form";
 import { listSome, namesOf } from "./names";
+import { askAclCopy, askHostPort, findAccessOf } from "./network_access";
 
 /** Return the first address of each IPv4 subnet, which is the customary address of a gateway. */
 function firstAddresses(subnets: string): string {
@@ -90,6 +91,8 @@ function askNetwork(network: Entry, name: string, isNew: boolean, sibling?: stri
   network.askFlag("dhcp", { label: "Serve DHCP and DNS", initial });
   const canJoin = network.askFlag("libvirt", { label: "Let VMs join the network in libvirt", initial });
   if (!canJoin && !isNew) warnOfJoinedVms(form, name);
+  if (sibling && subnets) edits.push(...askHostPort(form, name, sibling));
+  if (sibling && canJoin) edits.push(...askAclCopy(network, name, sibling));
   network.askDescription();
   return [...network.edits(), ...edits, ...vlans];
 }
@@ -127,7 +130,7 @@ export const deleteNetwork =
     warnOfJoinedVms(form, name);
     const tags = [...trunkGroups(form).values()].flat().map((node) => tagPath(node, name));
     const inRouter = findInRouters(form, name);
-    const paths = [path];
+    const paths = [path, ...findAccessOf(form.subject, name)];
     if (inRouter) paths.push(inRouter.path);
     paths.push(...tags.filter((tag) => valueAt(written, tag)));
     return paths.map((path) => ({ op: "remove", path }));

@@ -236,7 +236,7 @@ function PathMap({ trace, onSelect }: { trace?: Trace; onSelect: (id: string) =>
 }
 
 function LastPermission({ history }: { history: NonNullable<Trace["history"]> }) {
-  const { ended, certain, horizon } = history;
+  const { ended, certain } = history;
   if (!ended) return null;
   const changes = (ended.changes ?? []).map(
     ({ kind, name, source }) => `${kind} ${name}${source ? ` (${source})` : ""}`,
@@ -246,8 +246,6 @@ function LastPermission({ history }: { history: NonNullable<Trace["history"]> })
       {certain ? "Allowed" : "Possibly allowed"} until generation {ended.generation}
       {ended.by && ` by ${ended.by}`}
       {ended.time && ` at ${formatTime(ended.time)}`}: {withoutFolders(changes.join(", ") || ended.summary)}.
-      {horizon?.joined_vms &&
-        " A VM that has joined by name is judged by its present port group and address."}
     </p>
   );
 }

@@ -36,7 +36,13 @@ const interfaceCountColumn: Column<{ interfaces: string[] }> = {
   numeric: true,
 };
 
-function NetworkButtons({ topology, name, hasLabels }: Schemas["NetworkView"] & { hasLabels?: boolean }) {
+function NetworkButtons({
+  topology,
+  name,
+  transit,
+  hasLabels,
+}: Schemas["NetworkView"] & { hasLabels?: boolean }) {
+  if (transit) return null;
   return (
     <EntryButtons
       noun={`network ${name}`}
@@ -171,7 +177,7 @@ const TABS = {
   Networks: () => (
     <Table
       label="Networks"
-      rows={networks.data.value?.toSorted(byName)}
+      rows={networks.data.value?.filter((network) => !network.transit).toSorted(byName)}
       columns={NETWORK_COLUMNS}
       rowKey={idOf}
       empty="No topology declares a network."

@@ -59,7 +59,12 @@ function Totals() {
       icon: Monitor,
       objects: endpoints,
     },
-    { title: "Networks", href: "#networks", icon: Network, objects: networks.data.value },
+    {
+      title: "Networks",
+      href: "#networks",
+      icon: Network,
+      objects: networks.data.value?.filter(({ transit }) => !transit),
+    },
     { title: "Routers", href: "#routers", icon: Router, objects: routers.data.value },
     { title: "ACLs", href: "#acls", icon: Shield, objects: acls.data.value },
   ];
