@@ -73,7 +73,8 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
         "2 b:eth0    ◐",
         "row to column: ✓ all allowed, ◐ some allowed, · blocked as intended, ? undecided, ✗ faulty",
         "b:eth0 → a:eth0: tcp 80",
-        "    blocked for icmp, other tcp ports: no ACL rule of endpoint a:eth0 allows the packet (web.yaml:4)",
+        "    blocked for icmp, other tcp ports: no ACL rule of endpoint a:eth0 allows the packet "
+        "(web.yaml:4)",
         (
             "tenant isolation holds: no packet of tenant red reaches tenant blue (traced packets: 12, "
             "tested endpoint pairs: 4)"
