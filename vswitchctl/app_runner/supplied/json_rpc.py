@@ -134,7 +134,7 @@ class WebSocketRPCClient:
         return reply.get("result")
 
     def serve_forever(self) -> None:
-        for message in iter(self.ws.wait, None):
+        while (message := self.ws.wait()) is not None:
             try:
                 reply = json.loads(message)
                 self._waiting[reply["id"]].set(reply)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.diagnostics.health.check import HealthSnapshot, check_on_request
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.features.acl.plan_forwards import warn_about_forwards
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
@@ -30,7 +31,7 @@ def _judge_forwards(stored: Stored) -> tuple[Fault, ...]:
             remedy=warning.remedy,
             topology=stored.topology.name,
             entity=warning.entity,
-            concern=warning.concern,
+            concern=warning.concern or concerning("acl"),
         )
         for warning in warn_about_forwards(stored.declared, stored)
     )
