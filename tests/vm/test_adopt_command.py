@@ -191,3 +191,25 @@ routers: {{edge: {{networks: vms}}}}
 nodes: {{br-t: {{kind: bridge}}}}
 """)
     until(lambda: f"{GATEWAY} dev eth0 lladdr 02:" in guest.run("ip neigh")[1], "the idle guest is told")
+
+
+def test_a_host_that_forwards_ports_itself_keeps_the_nat_of_libvirt(host, stack):
+    start_default(host)
+    host.run(
+        "sh",
+        "-ec",
+        f"""
+        iptables -t nat -A PREROUTING -p tcp --dport 7007 -j DNAT --to {ADDRESSES["web"]}:7
+        iptables -I FORWARD -o virbr0 -j ACCEPT
+    """,
+    )
+    reaches(boot(host, "web"), GATEWAY)
+    with connect(host.machine.path("/run/netns/lan"), HOST, 7007) as connection:
+        assert "leaves NAT to libvirt" in adopt(host, "default")
+        assert host.master(host.tap("web", MACS["web"])) == ""
+        assert_echoes(connection, "adopted")
+        stack.cli("destroy", "default", "--yes", "--no-wait")
+        stack.kill_daemon()
+        stack.cli("up")
+        until(lambda: host.master(host.tap("web", MACS["web"])) == "virbr0", "the VM is back")
+        assert_echoes(connection, "returned")

@@ -71,11 +71,28 @@ def adopt(
 def _check_vms(client: Client, topology: str, *, err: bool) -> bool:
     """Print what the probes of the VMs have found, and return whether none has a fault."""
     from vswitchctl.model.views.health import Health, HealthView
+    from vswitchctl.model.views.objects import InterfaceView
+    from vswitchctl.model.views.ping import PingPair, PingRequest
 
     reports = [
         one for one in client.list("/health", HealthView, kind="vm-interface") if one.topology == topology
     ]
+    # The health check asks each guest directly with ARP, so only a ping shows that the new path works too.
+    addressed = {
+        one.name for one in client.list("/interfaces", InterfaceView, topology=topology) if one.addresses
+    }
+    names = [report.name for report in reports if report.health == Health.OK and report.name in addressed]
+    pairs = tuple(PingPair(source=f"{topology}/host", to=f"{topology}/{name}") for name in names)
+    results = client.ping(PingRequest(pairs=pairs, count=1)).results if pairs else ()
+    replying = {result.to for result in results if result.status == "ok"}
     for report in reports:
-        result = "answers" if report.health == Health.OK else f"is {report.health}: {report.reason}"
-        print_lines([f"  {report.name} {result}"], err=err)
+        if report.health != Health.OK:
+            words = f"is {report.health}: {report.reason}"
+        elif report.name not in addressed:
+            words = "is plugged, but was not checked, because its address is unknown"
+        elif report.name in replying:
+            words = "answers"
+        else:
+            words = "replies to ARP, but not to a ping from the host, which its firewall may drop"
+        print_lines([f"  {report.name} {words}"], err=err)
     return not any(report.is_fault for report in reports)

@@ -19,6 +19,7 @@ from vswitchctl.model.topology import Vm
 from vswitchctl.reconcile.passes import Outcome
 from vswitchctl.topology.addresses.reservations import JoinedAddresses, usable_reservations
 from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics
+from vswitchctl.topology.queries.desired_libvirt_networks import list_joinable_networks
 
 
 class OutdatedNics:
@@ -39,20 +40,43 @@ class OutdatedNics:
             outdated = [] if is_checked else list(find_outdated_nics(stored, self._host))
             if domains.silent:  # The host then keeps the rows of a deleted network, as their VMs are unknown.
                 outdated = [nic for nic in outdated if nic.network in stored.declared.networks]
-            if outdated:
-                judged[name] = _with_outdated(outcomes[name], outdated)
+            reasons = {
+                nic.network: f"host {nic.host} has not yet updated the addresses of VM '{nic.domain_name}'"
+                for nic in reversed(outdated)
+            }
+            if not is_checked:
+                reasons |= _find_unrecorded(intent, stored, domains, self._host)
+            if reasons:
+                judged[name] = _with_pending(outcomes[name], name, reasons)
             else:
                 followed[name] = stored.generation
         self._followed = followed
         return judged
 
 
-def _with_outdated(outcome: Outcome, nics: list[JoinedNic]) -> Outcome:
+def _find_unrecorded(intent: Intent, stored: Stored, domains: ObservedDomains, host: str) -> dict[str, str]:
+    """Give a reason for each adopted network with a running NIC that has no row yet."""
+    networks = list_joinable_networks(host, stored).items()
+    adopted = {one.name: Section.NETWORKS.name_of(owner.entity) for owner, one in networks if one.is_adopted}
+    if not adopted:
+        return {}
+    known = {nic.mac for nic in stored.joined_nics}
+    for other in intent.values():
+        for node in other.declared.nodes.values():
+            if type(node) is Vm:
+                known.update(node.nics)
+    reasons = {}
+    for domain in domains.domains:
+        for nic in domain.interfaces:
+            if domain.runs and nic.type == "network" and nic.source in adopted and nic.mac not in known:
+                reasons[adopted[nic.source]] = f"VM '{domain.name}' has not joined yet"
+    return reasons
+
+
+def _with_pending(outcome: Outcome, topology: str, reasons: Mapping[str, str]) -> Outcome:
     pending = dict(outcome.pending)
-    for nic in nics:
-        owner = Owner(nic.topology, Section.NETWORKS.id(nic.network))
-        reason = f"host {nic.host} has not yet updated the addresses of VM '{nic.domain_name}'"
-        pending.setdefault(owner, reason)
+    for network, reason in reasons.items():
+        pending.setdefault(Owner(topology, Section.NETWORKS.id(network)), reason)
     # As with a late host setting, the flows are in place, so revoked connections must not wait for the rows.
     has_flows = outcome.verified or outcome.lacks_only_settings
     return replace(outcome, verified=False, pending=pending, lacks_only_settings=has_flows)

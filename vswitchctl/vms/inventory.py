@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Literal, NamedTuple
@@ -112,15 +112,18 @@ class VmService:
         candidates = list_candidates(self._loop.domains.read(), bridges, _declared_interfaces(intent))
         return tuple(candidate.view for candidate in candidates if candidate.view.vms)
 
-    def adoption(self, name: str, *, keep_nat: bool) -> StarterView:
-        """Return the file that adopts a libvirt network or a Linux bridge. Raises NotFound or UserError."""
+    def adoption(self, name: str, topologies: Collection[str], *, keep_nat: bool) -> StarterView:
+        """Return the file that adopts a libvirt network or a Linux bridge. Raises NotFound or UserError.
+
+        `topologies` has the names that are taken in the whole site.
+        """
         self.libvirt().refresh()
         snapshot = self._take_snapshot()
         if snapshot.domains.silent:
             raise Unreachable("; ".join(snapshot.domains.silent.values()))
         candidate = choose_candidate(name, list(snapshot.networks()), snapshot.candidates())
         device = snapshot.netlink.addressed[candidate.bridge]
-        draft = Draft(candidate, device, read_host_network(), self._store.read().keys())
+        draft = Draft(candidate, device, read_host_network(), topologies)
         reported = {
             key.mac: list(map(strip_prefix_length, addresses.texts))
             for key, addresses in self.libvirt().addresses().items()

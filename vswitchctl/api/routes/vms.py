@@ -77,7 +77,8 @@ def adoption(
 
     The request changes nothing, but asks the VMs for their addresses with ARP.
     """
-    return host.vms.adoption(name, keep_nat=keep_nat)
+    taken = {topology.name for topology in host.inventory.topologies()}
+    return host.vms.adoption(name, taken, keep_nat=keep_nat)
 
 
 @router.post("/vms/{domain}/nics", operation_id="attach_nic", status_code=HTTPStatus.NO_CONTENT)

@@ -9,7 +9,8 @@ from vswitchctl.compiler.libvirt_protection import NEXT_START_WARNING, find_unpr
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import LinuxBridge, Topology, Vm
 from vswitchctl.model.views.health import Health
@@ -29,11 +30,31 @@ def find_faults(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPort
     for stored in intent.values():
         local = local_part(stored.topology, host, stored.home)
         yield from _check_renamed_vms(local, vms)
-        yield from _check_duplicate_macs(stored, local, learned)
+        yield from _check_duplicate_macs(stored, local, learned, vms)
+        yield from _check_adopted_filters(local, vms)
         for end, lost_protection in find_unprotected_interfaces(local, vms):
             subject = f"{local.name}/interfaces/{end}: {lost_protection.what}"
             remedy = f"{lost_protection.remedy}. {NEXT_START_WARNING[0].upper()}{NEXT_START_WARNING[1:]}"
             yield _fault(check="protection", reason=subject, remedy=remedy)
+
+
+def _check_adopted_filters(local: Topology, vms: VmFacts) -> Iterator[Fault]:
+    """Warn about a later VM that relies on libvirt, because the ACL that `adopt` writes replaces nothing."""
+    for name, node in local.nodes.items():
+        if not isinstance(node, Vm):
+            continue
+        for mac, interface in node.interfaces.items():
+            if interface.port_security or local.networks[interface.network].adopted is None:
+                continue
+            vif = vms.vif(VifKey(node.domain, mac))
+            if vif.filter or vif.isolated:
+                yield _fault(
+                    check="adopted filters",
+                    reason=f"libvirt's network filter or port isolation has no effect on VM '{name}', "
+                    f"because network {interface.network} is adopted",
+                    remedy="give its port group 'port_security: true' and the rules that it needs",
+                    concern=concerning("filter", mac),
+                )
 
 
 def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[Fault]:
@@ -56,7 +77,9 @@ def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[Fault]:
             )
 
 
-def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPorts) -> Iterator[Fault]:
+def _check_duplicate_macs(
+    stored: Stored, local: Topology, learned: LearnedMacPorts, vms: VmFacts
+) -> Iterator[Fault]:
     """Warn if an unmanaged device on a Linux bridge uses the MAC address of a topology interface."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():
@@ -65,6 +88,9 @@ def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPo
         for end, interface in stored.topology.endpoints().items():
             mac = stored.topology.endpoint_mac(end)
             port = learned[node.device or bridge].get(mac)
+            vm = stored.topology.nodes[split_end(end).node]
+            if port and isinstance(vm, Vm) and vms.vif(VifKey(vm.domain, mac)).device == port:
+                continue  # The NIC itself waits there.
             if interface.network == node.network and port and attached[node.network].get(end) != bridge:
                 yield _fault(
                     check="doubled",

@@ -311,6 +311,8 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
     # Prefer a failure of the link, then the reason why the interface is pending, and then that of the link.
     reason = outcome.failures.get(part.link) or outcome.pending.get(part.owner)
     remark = outcome.remarks.get(part.link)
+    if remark is not None and remark.is_awaited:
+        return Verdict(Health.INACTIVE, remark.reason)
     if not reason and remark is not None and remark.status == "pending":
         reason = remark.reason
     if not reason:

@@ -24,6 +24,8 @@ ARPHRD_ETHER: Final = 1
 RT_TABLE_LOCAL: Final = 255
 """This is the ID of the kernel's local routing table (linux/rtnetlink.h)."""
 
+_VLAN_FILTERING: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_BR_VLAN_FILTERING")
+
 
 def read_host_network() -> HostNetwork:
     """Return the configuration of this process's network namespace. Raises OSError."""
@@ -93,6 +95,7 @@ def _parse_interface(
         ),
         has_ipv6=any(address["family"] == socket.AF_INET6 for address in own_addresses),
         leased=bool(leases),
+        filters_vlans=kind == "bridge" and bool(link.get(_VLAN_FILTERING)),
         has_ipv4_lease=any(address["family"] == socket.AF_INET for address in leases),
     )
 

@@ -33,6 +33,8 @@ class HostInterface:
     leased: bool = False
     """Whether the device has a dynamic IP address, for example from DHCP or SLAAC."""
     has_ipv4_lease: bool = False
+    filters_vlans: bool = False
+    """Whether the device is a Linux bridge whose ports have VLANs."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,7 +70,8 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
         placed.interface.network for placed in subject.interfaces if placed.interface.chosen is not None
     }
     for name, network in subject.topology.networks.items():
-        if name not in physical or (network.libvirt is None and name not in automatic_networks):
+        numbers_vms = network.libvirt is not None and not network.external_dhcp
+        if name not in physical or not (numbers_vms or name in automatic_networks):
             continue
         limits = SpanSet(map(Span.of, (*network.range, *network.reserved)))
         ipv4_subnets = [text for text in network.subnets if ":" not in text]

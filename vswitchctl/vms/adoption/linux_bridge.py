@@ -12,6 +12,12 @@ from vswitchctl.vms.adoption.draft import Draft, choose_address, describe_lost_s
 def describe_bridge(draft: Draft, reported: Mapping[str, list[str]]) -> None:
     """Fill in the draft. `reported` has the addresses that libvirt knows, by MAC address."""
     bridge = draft.candidate.bridge
+    interface = draft.host.interface(bridge)
+    if interface is not None and interface.filters_vlans:
+        raise UserError(
+            f"cannot adopt Linux bridge '{bridge}', because it filters VLANs, which one network would merge",
+            "declare a network for each VLAN, and the VMs as nodes",
+        )
     guests = []
     for guest in draft.candidate.guests:
         if lost := describe_lost_setting(guest):
@@ -21,7 +27,6 @@ def describe_bridge(draft: Draft, reported: Mapping[str, list[str]]) -> None:
     if not guests:
         raise UserError(" ".join([f"Linux bridge '{bridge}' has no VM to adopt.", *draft.notes]))
     addresses: dict[str, str] = {}
-    interface = draft.host.interface(bridge)
     for subnet in dict.fromkeys(own.network for own in (interface.addresses if interface else ())):
         draft.network.setdefault("subnets", []).append(str(subnet))
         answered = search_addresses(guests, subnet)
