@@ -21,6 +21,7 @@ from vswitchctl.app_runner import (
     web_server,
 )
 from vswitchctl.app_runner.launch import Options, default_address
+from vswitchctl.app_runner.link_timeouts import correct_link_timeouts
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
 from vswitchctl.app_runner.readiness import report_if_asked
@@ -57,6 +58,7 @@ def _run(manager: AppManager, options: Options) -> None:
     names = Loader(options).import_apps(manager)
     settings.finish()
     correct_stplib()
+    correct_link_timeouts()
     load_apps(manager, names)
     web_socket = web_server.listen()
     listeners = _listen(options)
