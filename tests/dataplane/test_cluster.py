@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.database.clients import Client, lans, rich
 from tests.support.database.cluster_hosts import Host, hosts, unite
+from tests.support.waiting import until
 from vswitchctl.cli.main import run as type_command
 from vswitchctl.cluster.database import members
 from vswitchctl.drivers.processes.database_file import run_tool
@@ -214,8 +215,23 @@ def test_a_member_that_the_others_do_not_let_go_stays_one(
     with pytest.raises(Unreachable, match=r"did not agree within 1 second to remove this host"):
         first.db.leave()
     second.thaw()
+    # With the pre-votes of newer releases, this election can take longer than a write waits.
+    until(lambda: first.db.status().writable, "the members have a leader")
     write(first, "still-a-member")
     assert {member.address for member in first.db.status().members} == {first.place, second.place}
+
+
+def test_a_stalled_leader_removes_a_member_after_the_command_has_failed(
+    three: list[Host], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(members, "LEAVE_SECONDS", 1.0)
+    leader, follower, _ = three
+    unite(leader, follower)
+    leader.freeze()
+    with pytest.raises(Unreachable, match="may still do so"):
+        follower.db.leave()
+    leader.thaw()
+    until(lambda: len(leader.db.status().members) == 1, "the leader has read the request")
 
 
 def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tmp_path: Path) -> None:

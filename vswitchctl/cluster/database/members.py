@@ -165,7 +165,7 @@ class Cluster:
             # Without an expected row, `wait` waits until the server no longer has the database.
             has_left = self._server.wait(LEAVE_SECONDS, "==")
             if not has_left:
-                # Leaving the cluster timed out, so restart the database server to cancel the attempt.
+                # Leaving the cluster timed out, so restart the database server to stop its requests.
                 # Without a restart, this host would leave unexpectedly once the cluster has a quorum again.
                 self._server.down()
                 self._server.up()
@@ -453,10 +453,12 @@ def _removal_timeout_error(member: str) -> Unreachable:
     return Unreachable(
         (
             f"the members did not agree within {counted(round(LEAVE_SECONDS), 'second')} to remove "
-            f"{member} from the "
-            "cluster, so the membership is unchanged"
+            f"{member} from the cluster, but a stalled leader may still do so"
         ),
-        "check with 'vswitchctl db status' that more than half of the members are running",
+        (
+            "check with 'vswitchctl db status' on a remaining member that more than half of the members are "
+            "running, and repeat the command if the host is still listed"
+        ),
     )
 
 
