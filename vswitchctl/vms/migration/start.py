@@ -230,7 +230,8 @@ class MigrationStarter:
         except Unreachable as error:
             raise Unreachable(
                 error.message,
-                f"give the libvirt URI of the destination host: --uri qemu+tls://{address}/system",
+                "start that host and its daemon, or choose another destination. To migrate without its "
+                f"daemon, add: --force --uri qemu+tls://{address}/system",
             ) from error
         transport = HostView.model_validate_json(line).libvirt
         if not transport:
