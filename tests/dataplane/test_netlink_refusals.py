@@ -207,7 +207,8 @@ def test_a_route_that_cannot_be_is_named(host: Host) -> None:
 def test_a_route_of_theirs_to_the_same_place_stays(host: Host, web: str) -> None:
     run("ip", "-n", web, "route", "add", "10.9.0.0/16", "via", "10.1.0.5")
     host.route(web, ("10.8.0.0/16", "10.1.0.1"), ("10.9.0.0/16", "10.1.0.1"))
-    assert "10.9.0.0/16 via 10.1.0.1" in host.refusals()[web]
+    refusal = host.refusals()[web]
+    assert "10.9.0.0/16 via 10.1.0.1" in refusal and "delete that route" in refusal
     assert ("10.9.0.0/16", "10.1.0.5") in host.routes(web)
 
 

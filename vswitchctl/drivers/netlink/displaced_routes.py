@@ -1,4 +1,4 @@
-"""Find the routes of another program that a node's routes outrank in that program's namespace."""
+"""Find the routes of another program that a node's routes outrank or collide with."""
 
 from __future__ import annotations
 
@@ -61,17 +61,23 @@ def find_displaced_routes(namespace: str, ours: Collection[RouteSpec]) -> list[D
     destinations = {route.to for route in ours}
     return [
         DisplacedRoute(namespace, route)
-        for route in _routes_with_higher_metric(bodies)
-        if route.to in destinations and route not in ours
+        for route, extra_metric in _main_routes(bodies)
+        if extra_metric > 0 and route.to in destinations and route not in ours
     ]
 
 
-def _routes_with_higher_metric(bodies: Collection[bytes]) -> Iterator[RouteSpec]:
+def read_routes_with_our_metric(channel: Channel) -> set[RouteSpec]:
+    """Return the routes beside which the kernel refuses one of ours to the same destination."""
+    routes = _main_routes(channel.dump(rtnl.RTM_GETROUTE))
+    return {route for route, extra_metric in routes if extra_metric == 0}
+
+
+def _main_routes(bodies: Collection[bytes]) -> Iterator[tuple[RouteSpec, int]]:
+    """Yield each route of the main table, with the amount by which its metric exceeds ours."""
     for body in bodies:
         family, length, _, _, table, _, _, kind, _ = ROUTE.unpack_from(body)
         if family not in _OUR_METRIC or table != RT_TABLE_MAIN or kind != RTN_UNICAST:
             continue
         fields = attributes(body, ROUTE.size)
         metric = int.from_bytes(fields.get(RTA["RTA_PRIORITY"], b""), sys.byteorder)
-        if metric > _OUR_METRIC[family]:
-            yield route_spec(family, length, fields)
+        yield route_spec(family, length, fields), metric - _OUR_METRIC[family]

@@ -107,13 +107,13 @@ def _is_peer_of(located: LocatedLink, tagged_ends: Sequence[LocatedLink], host: 
     return any(are_peers(located, end, host.contents) for end in tagged_ends)
 
 
-def describe_creation_error(change: Change, error: OSError) -> str:
+def describe_creation_error(change: Change, error: OSError, part: str = "") -> str:
     """Return the error message for a device that could not be created.
 
     Either another device has taken the name since the last read, or the kernel has refused the request.
     """
     if error.errno != errno.EEXIST:
-        return refused(change, error)
+        return refused(change, error, part)
     if change.kind is Kind.LINUX_BRIDGE:
         return _describe_name_conflict(change.name)
     spec: Any = change.desired

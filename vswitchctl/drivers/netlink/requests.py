@@ -77,19 +77,21 @@ class Work:
             self._progress(count)
 
     def send(
-        self, namespace: str, batch: Batch, describe_error: Callable[[Change, OSError], str] | None = None
+        self,
+        namespace: str,
+        batch: Batch,
+        describe_error: Callable[[Change, OSError, str], str] | None = None,
     ) -> None:
         """Send a batch and record its failures. `describe_error` replaces the default error message."""
         if not batch.requests:
             return
         self.touched.add(namespace)
         replies = self.host.channels[namespace].run(batch.requests)
+        describe = describe_error or refused
         rows = zip(batch.changes, replies, batch.tolerated, batch.parts, strict=True)
         for change, error, tolerated, part in rows:
             if error is not None and error.errno not in tolerated:
-                self.fail(
-                    change, describe_error(change, error) if describe_error else refused(change, error, part)
-                )
+                self.fail(change, describe(change, error, part))
 
     def unfinished(self) -> Iterator[LocatedLink]:
         """Yield the half-configured devices that a crash of the daemon has left behind."""

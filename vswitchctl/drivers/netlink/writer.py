@@ -20,6 +20,7 @@ from pyroute2.netlink import rtnl
 from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plugging, tuns, underlays
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.displaced_routes import read_routes_with_our_metric
 from vswitchctl.drivers.netlink.external_namespaces import NOT_EXTERNAL, enter_external
 from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
@@ -420,6 +421,10 @@ class Writer(Work):
             # If an on-link route is configured, overwrite any manually added routes that conflict.
             has_on_link_route = any(not spec.via for spec in wanted)
             devices = self._read_ifindexes(namespace) if has_on_link_route and wanted - current_routes else {}
+            # Take over a route that a person or a DHCP client has added with the same next hop.
+            existing = set[RouteSpec]()
+            if wanted - current_routes and namespace in self.host.contents:
+                existing = read_routes_with_our_metric(self.host.channels[namespace])
             for spec in sorted(wanted - current_routes, key=_route_order):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements.
@@ -435,10 +440,10 @@ class Writer(Work):
                     spec,
                     add=True,
                     device=devices.get(spec.device, 0),
-                    replace=has_on_link_route and not is_external,
+                    replace=(has_on_link_route or spec in existing) and not is_external,
                 )
                 batch.add(change, request, part=_describe_route(spec))
-            self.send(namespace, batch, _describe_external_route_error if is_external else None)
+            self.send(namespace, batch, _describe_route_error)
 
     def _restore_routes(self, namespace: str, before: Contents) -> None:
         """Restore the routes that the kernel deleted when an interface was recreated."""
@@ -523,12 +528,12 @@ def _describe_namespace_conflict(name: str) -> str:
     )
 
 
-def _describe_external_route_error(change: Change, error: OSError) -> str:
+def _describe_route_error(change: Change, error: OSError, route: str) -> str:
     if error.errno != errno.EEXIST:
-        return refused(change, error, "a route")
+        return refused(change, error, route)
     return (
-        f"namespace '{change.name}' has its own route to a destination of the node; delete that route, or "
-        "remove the node's route, for example with 'default_route: false'"
+        f"namespace '{change.name}' has its own route to the destination of the node's {route}; "
+        "delete that route, or remove the node's route, for example with 'default_route: false'"
     )
 
 
