@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.samples.changed_shop import stored
 from vswitchctl.changes.declared.view import declared_plan
+from vswitchctl.features.acl.plan_lans import warn_about_lans
 from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.load import load_text
 
@@ -108,3 +109,20 @@ def test_a_plan_begins_with_the_lan_that_loses_the_outside_through_a_narrow_rule
     losses = [line for line in declared_plan(old, new).traffic if not line.gained]
     first_narrow = next(number for number, line in enumerate(losses) if line.ports)
     assert ("the LAN of network office", "outside") in {(one.source, one.to) for one in losses[:first_narrow]}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        ("[]", "inbound", "IPv6 to the outside and the router's other LANs"),
+        ("inbound", "closed", "NAT"),
+        ("closed", "closed", ""),
+        ("closed", "inbound", ""),
+        ("[]", "closed, audit: true", ""),
+    ],
+)
+def test_a_plan_warns_only_when_a_lan_loses_something(before: str, after: str, lost: str) -> None:
+    old, new = (load_text(TWO_LANS.replace("POLICY", f"acls: {acls}")).require() for acls in (before, after))
+    messages = [warning.message for warning in warn_about_lans(old, new)]
+    assert len(messages) == bool(lost)
+    assert all(f"'office' lose {lost}, because" in message for message in messages)
