@@ -11,8 +11,8 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request
+from openflow_apps.qos.storm_control import MAKE_BROADCAST
 from openflow_apps.routing.next_hop import MAX_NEIGHBOURS, REACHABLE, STALE, UNKNOWN, learn_mac
-from openflow_apps.switching.arp_nd import BROADCAST
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, Switch, SwitchNat, SwitchRouter
 from vswitchctl.pipeline import fields as f
@@ -159,8 +159,7 @@ def _relay_flow(network: RoutedNetwork) -> Flow:
         f.ETH_TYPE: f.ETH_TYPE_ARP,
         f.ARP_OP: f.ARP_REPLY,
     }
-    actions = [set_field(f.ETH_DST, BROADCAST)]
-    return flow(GATEWAY, RELAYED, match, actions, L2_LEARNING, cookie=cookie(network.owner))
+    return flow(GATEWAY, RELAYED, match, MAKE_BROADCAST, L2_LEARNING, cookie=cookie(network.owner))
 
 
 def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[Flow]:

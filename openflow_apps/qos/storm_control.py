@@ -12,20 +12,26 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import PortLimits
 from vswitchctl.pipeline import meters
-from vswitchctl.pipeline.actions import resubmit
+from vswitchctl.pipeline.actions import load, resubmit, set_field
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, GROUP_BIT, IN_PORT
-from vswitchctl.pipeline.registers import OUT_PORT
-from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
+from vswitchctl.pipeline.registers import MADE_BROADCAST, OUT_PORT
+from vswitchctl.pipeline.tables import FLOOD, L2_LOOKUP, NEXT, STORM, UNKNOWN_STORM
 
 # The flow priorities for rate-limited packets and for all other packets.
 # A broadcast also matches the multicast flow, so the broadcast flow has the higher priority `LIMITED` + 1.
 LIMITED = 100
 DEFAULT = 0
 
+LIMITED_LATE = 91
+"""The priority in table l2_lookup, which is just above the flow for all other broadcasts."""
+
 
 BROADCAST = 0xFFFFFFFFFFFF
+
+MAKE_BROADCAST = (set_field(ETH_DST, BROADCAST), load(MADE_BROADCAST, 1))
+"""The actions that turn a unicast frame into a broadcast, which counts against its sender's limit."""
 
 # The indexes of a port's storm control meters. Indexes 0 to 3 are used for rate limits.
 # Do not change these values, because they are part of the OpenFlow meter IDs.
@@ -35,6 +41,8 @@ UNKNOWN_UNICAST_SLOT = 6
 
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
+_MADE_BROADCAST: Match = {IN_PORT: Var("port"), MADE_BROADCAST: 1}
+_LATE_BROADCAST = Template(L2_LOOKUP, LIMITED_LATE, _MADE_BROADCAST, goto=FLOOD, meter=Var("meter"))
 _NO_OUTPUT_PORT: Match = {IN_PORT: Var("port"), OUT_PORT: 0}
 _UNKNOWN = Template(UNKNOWN_STORM, LIMITED, _NO_OUTPUT_PORT, [resubmit(FLOOD)], meter=Var("meter"))
 _UNKNOWN_STORM_DEFAULT = Template(UNKNOWN_STORM, DEFAULT, {}, goto=NEXT)
@@ -66,6 +74,8 @@ def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
         metered = limits.broadcast is not None
         meter = {"meter": meter_id(limits.number, BROADCAST_SLOT)} if metered else {}
         yield _storm_template(broadcast=True, metered=metered)(flow_cookie, port=port, **meter)
+        if metered:
+            yield _LATE_BROADCAST(flow_cookie, port=port, **meter)
     if limits.multicast is not None:
         yield _storm_template(broadcast=False, metered=True)(
             flow_cookie, port=port, meter=meter_id(limits.number, MULTICAST_SLOT)

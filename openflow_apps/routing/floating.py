@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from openflow_apps.qos.storm_control import MAKE_BROADCAST
 from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, address_words, learn_mac
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import Flow
@@ -59,8 +60,6 @@ MAX_LEARNED = 2048
 
 Each virtual IP needs two flows. The limit is necessary because an allowed IPv6 range can be huge.
 """
-
-_BROADCAST = 0xFFFFFFFFFFFF
 
 
 class _AddressFields(NamedTuple):
@@ -218,6 +217,6 @@ def source_flows(source: FloatingSource) -> Iterator[Flow]:
     flow_cookie = cookie(source.owner)
     yield Template(GATEWAY, ANNOUNCED, announced, learn_actions, L2_LEARNING)(flow_cookie, learned=learned)
     to_gateway: Match = {**announced, f.ETH_DST: source.gateway}
-    learn_and_broadcast = [*learn_actions, set_field(f.ETH_DST, _BROADCAST)]
+    learn_and_broadcast = [*learn_actions, *MAKE_BROADCAST]
     template = Template(GATEWAY, TO_GATEWAY, to_gateway, learn_and_broadcast, L2_LEARNING)
     yield template(flow_cookie, learned=learned)

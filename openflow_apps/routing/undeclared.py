@@ -73,8 +73,9 @@ SUBNET = 80
 NOTIFYING = 110
 FROM_LAN = 92
 
-# The priorities in table l2_learning. The flows of all other declared MAC addresses lie between these two.
+# The priorities in table l2_learning. The flows of all other declared MAC addresses lie just below the first.
 FROM_PERMITTED_MAC = KNOWN + 5
+FROM_UNSECURED_PORT = UNKNOWN + 6
 FROM_UNDECLARED_MAC = UNKNOWN + 5
 
 # The priorities in table l2_lookup. `UNJUDGED` is just above the flows for undeclared MAC addresses.
@@ -194,14 +195,22 @@ def _disarming_flows(owner: Owner) -> Iterator[Flow]:
         yield flow(NOTICES, DISARMING, {**messages.request, ARP_LEARNED: 1}, actions, cookie=cookie(owner))
 
 
-def _learning_flows(owner: Owner, subnets: Sequence[FloatingRange], mac: int | None) -> Iterator[Flow]:
-    """Yield the flows that learn the addresses of one declared MAC address, or else of all undeclared ones.
+def _learning_flows(
+    owner: Owner, subnets: Sequence[FloatingRange], mac: int | None, port: int | None = None
+) -> Iterator[Flow]:
+    """Yield the flows that learn from one declared MAC address, from a port's others, or from all the rest.
 
     Each of these has its own cookie, and thus its own limit.
     """
-    sender: Match = {} if mac is None else {f.ETH_SRC: mac}
-    priority = FROM_UNDECLARED_MAC if mac is None else FROM_PERMITTED_MAC
-    limit = 2 * MAX_NEIGHBOURS if mac is None else MAX_LEARNED
+    sender: Match = {}
+    priority = FROM_UNDECLARED_MAC
+    if mac is not None:
+        sender = {f.ETH_SRC: mac}
+        priority = FROM_PERMITTED_MAC
+    elif port is not None:
+        sender = {f.IN_PORT: port}
+        priority = FROM_UNSECURED_PORT
+    limit = MAX_LEARNED if sender else 2 * MAX_NEIGHBOURS
     for subnet in subnets:
         learned = cookie(owner.part("neighbours", subnet.tag, mac), LEARNED_RULE)
         address, length = subnet.prefix
@@ -250,6 +259,16 @@ def _storm_parts(networks: Sequence[OpenNetwork], ports: Sequence[SwitchPort]) -
                 yield Part(("storm", tag, port.ofport), (tag, port.ofport, port.limits), _storm_flows)
 
 
+def _unsecured_parts(networks: Sequence[OpenNetwork], ports: Sequence[SwitchPort]) -> Iterator[Part]:
+    """Keep the MAC addresses that a local guest invents from using up the room of the LAN."""
+    subnets = {network.tag: network.subnets for network in networks}
+    for port in ports:
+        if port.endpoint and port.security is None:
+            for tag in subnets.keys() & {member.tag for member in port.memberships}:
+                arguments = (port.owner, subnets[tag], None, port.ofport)
+                yield Part(("unsecured", tag, port.ofport), arguments, _learning_flows)
+
+
 def _policy_parts(networks: Sequence[OpenNetwork], switch: Switch) -> Iterator[Part]:
     routers = {network.tag: router.number for router in switch.routers for network in router.networks}
     # A tunnel brings no packet for a gateway, because the first bridge routes.
@@ -279,6 +298,8 @@ class UndeclaredNeighbours(BuiltFromParts):
             return
         yield Part("disarming", (switch.owner,), _disarming_flows)
         yield from _storm_parts(networks, switch.ports)
+        learning = {network.tag for network in switch.networks if network.learns}
+        yield from _unsecured_parts([one for one in networks if one.tag in learning], switch.ports)
         if any(network.policy.has_acls for network in networks):
             yield from _policy_parts(networks, switch)
         switched = {network.tag: network for network in switch.networks}

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from openflow_apps.qos.storm_control import BROADCAST
+from openflow_apps.routing.floating import MAX_LEARNED
 from openflow_apps.routing.undeclared import NOTICE
 from tests.support.commands import inside, run
 from tests.support.daemon.stack import Stack
@@ -65,6 +67,12 @@ nodes:
         mac: "02:00:00:00:02:11"
         ip: [10.2.0.11/16, "fd00:2::11/64"]
         allowed: {ip: 10.2.0.96/28}
+        storm: {broadcast: 40pps}
+  loose:
+    kind: namespace
+    tenant: red
+    bridge: br-web
+    interfaces: {eth0: {network: shop, port_security: false}}
   free:
     kind: namespace
     tenant: red
@@ -272,20 +280,41 @@ def test_the_commands_trace_a_guest_with_the_addresses_that_it_really_has(site: 
             assert view["sentence"].endswith("the reply comes back")
 
 
-def test_replies_to_the_gateway_stay_within_the_storm_limit(site: Stack) -> None:
+@pytest.mark.parametrize(
+    ("guest", "mac", "address", "copied_to"),
+    [("free", FREE_MAC, FREE[0], NOTICE), ("pc", PC_MAC, "10.2.0.101", BROADCAST)],
+    ids=["undeclared", "virtual"],
+)
+def test_replies_to_the_gateway_stay_within_the_storm_limit(
+    site: Stack, guest: str, mac: str, address: str, copied_to: int
+) -> None:
     gateway = load_text(TOPOLOGY).require().gateway_mac("office")
-    reply = (
-        bytes.fromhex(gateway.replace(":", ""))
-        + arp(FREE_MAC, op=2, sha=FREE_MAC, spa=FREE[0], tpa="10.2.0.1")[6:]
-    )
-    with packet_socket("nas", "eth0") as listener, packet_socket("free", "eth0") as sender:
+    reply = bytes.fromhex(gateway.replace(":", "")) + arp(mac, op=2, sha=mac, spa=address, tpa="10.2.0.1")[6:]
+    with packet_socket("nas", "eth0") as listener, packet_socket(guest, "eth0") as sender:
+        copies = []
         start = time.monotonic()
         for _ in range(500):
             sender.send(reply)
+            copies += received(listener)
             time.sleep(0.001)
         assert reaches("web1", FREE[0])
-        notices = [frame for frame in received(listener) if frame.startswith(NOTICE.to_bytes(6))]
-        assert 0 < len(notices) <= 40 * (time.monotonic() - start + 1) < 400
+        copies += received(listener)
+        count = sum(frame.startswith(copied_to.to_bytes(6) + reply[6:12]) for frame in copies)
+        assert 0 < count <= 40 * (time.monotonic() - start + 1) < 400
+
+
+def test_a_guest_without_port_security_leaves_room_for_the_lan(site: Stack) -> None:
+    forged = "02:00:00:00:66:01"
+    with packet_socket("loose", "eth0") as sender:
+        for number in range(1500):
+            address = f"10.3.{100 + number // 250}.{number % 250}"
+            sender.send(arp(forged, op=1, sha=forged, spa=address, tpa=address))
+            time.sleep(scaled(0.001))
+    add_address("till", "10.3.0.51")
+    until_pinged("web1", "10.3.0.51", "a new machine is found")
+    entries = site.ofctl("dump-flows", "br-web", f"table={OUTER_LEARNED.id}")
+    assert 0 < entries.count("0x20000006601") <= MAX_LEARNED
+    forget(site, OUTER_LEARNED.id)
 
 
 def test_two_lans_are_connected_unless_an_acl_would_have_to_judge_them(site: Stack, tmp_path: Path) -> None:
@@ -312,3 +341,12 @@ def test_two_lans_are_connected_unless_an_acl_would_have_to_judge_them(site: Sta
                 assert sum(MARK in frame for frame in received(listener)) <= 2
     file.write_text(TOPOLOGY)
     site.apply(file)
+
+
+def test_a_namespace_with_its_own_default_routes_can_be_given_an_ip(site: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "open.yaml"
+    addresses = f'ip: [{FREE[0]}/16, "{FREE[1]}/64"]'
+    file.write_text(TOPOLOGY.replace(f'mac: "{FREE_MAC}"', f'mac: "{FREE_MAC}", {addresses}'))
+    site.apply(file)
+    for address in TILL:
+        until_pinged("free", address, "the routes still work")

@@ -135,6 +135,9 @@ ORIGIN = Bits(REG[2], offset=6, width=2, name="origin")
 TO_UNDECLARED = Bits(REG[2], offset=24, width=1, name="to_undeclared")
 """This bit is set if the topology does not declare the destination address of a routed packet."""
 
+MADE_BROADCAST = Bits(REG[2], offset=25, width=1, name="made_broadcast")
+"""This bit is set if table gateway has turned a reply into a broadcast, which storm control has not seen."""
+
 SCRATCH = Bits(METADATA, offset=0, width=48, name="scratch")
 """Temporary storage, for example to swap two MAC addresses."""
 
@@ -233,6 +236,7 @@ REGISTERS: dict[str, Bits] = {
         FIRST_PATH,
         ORIGIN,
         TO_UNDECLARED,
+        MADE_BROADCAST,
         NAT_OUT_REPEATED,
         NAT_IN_REPEATED,
         STATELESS_DENIED,
