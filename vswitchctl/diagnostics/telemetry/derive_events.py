@@ -132,9 +132,7 @@ def _patch_links(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
 def _port_event(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -> NewEvent:
     vif = spec.vif
     port = key.name
-    if vif is not None:
-        port += f" of VM '{vif.domain}'"
-    elif Section.LINKS.has(spec.owner.entity):
+    if Section.LINKS.has(spec.owner.entity):
         port += f" of link {split_entity(spec.owner.entity).name}"
     if kind is EventKind.PORT_PLUGGED:
         message = f"port {port} was added to bridge {key.bridge}"
