@@ -6,17 +6,20 @@ import re
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.support.browser import rows, show
+from tests.support.browser import assert_accessible, card, rows, show
 from tests.support.browser_editor import apply_and_keep, button, preview
 from tests.support.browser_forms import change_with_button, change_with_form, field, fill_form, submit_form
 from tests.support.daemon.web_ui import page_of, run_script
+from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.scenarios.everyday_tasks import ECHO_PORT, WITH_VMS, Office, do_everyday_tasks
 from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.vms.libvirt_networks import NAT, start_network
 from tests.support.waiting import until
 from tests.support.web_ui_map import show_path
 
@@ -119,6 +122,36 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         change_with_button(page, "Delete network a-third-long-name")
         assert stack.cli("export", "local") == before
     host.virsh("destroy", "vm1")
+
+
+def test_the_start_page_adopts_a_running_vm(
+    host: Hypervisor, stack: HypervisorStack, browser: Browser
+) -> None:
+    host.run("sh", "-ec", LAN)
+    start_network(host, "default", NAT)
+    host.define("old", Nic(MAC, "10.1.0.1/24", "network", "default"))
+    host.boot("old").close()
+    until(lambda: host.succeeds("ping", "-c1", "-W1", "10.1.0.1"), "the host reaches the VM")
+    namespace = Path(f"/proc/{host.machine.pid}/ns/net")
+    with page_of(browser, stack) as page, connect(namespace, "10.1.0.1", ECHO_PORT) as connection:
+        offer = card(page, "Adopt your running VMs")
+        expect(offer).to_contain_text("1 running VM: old")
+        assert_accessible(page)
+        button(page, "Adopt network default").click()
+        expect(preview(page)).to_contain_text("The VMs keep their network")
+        apply_and_keep(page)
+        expect(offer).to_have_count(0)
+        assert host.master(host.tap("old", MAC)) == ""
+        assert_echoes(connection, "adopted")
+        assert re.search(r"port vnet\d+ of link old\b", stack.cli("events"))
+        show(page, "networks")
+        change_with_form(page, "Add network", {"Name": "more", "Subnets": "10.9.0.0/24"})
+        until(lambda: host.succeeds("ping", "-c1", "-W1", "10.9.0.1"), "the host is in a second network too")
+        change_with_button(page, "Delete network more")
+        show(page, "overview")
+        stack.cli("destroy", "default", "--yes")
+        expect(offer).to_be_visible()
+    host.virsh("destroy", "old")
 
 
 def test_everyday_tasks_need_no_editor(office: Office, vm: Console) -> None:

@@ -58,6 +58,12 @@ export async function loadStarter(query: { network?: string; subnet?: string } =
   return { ...decodeText(file, text), checks };
 }
 
+/** Return the file that adopts the VMs of a libvirt network or a Linux bridge. */
+export async function loadAdoption(query: { name: string; keep_nat: boolean }) {
+  const { file, text, checks } = await body(api.GET("/vms:adoption", { params: { query } }));
+  return { ...decodeText(file, text), checks };
+}
+
 /** Ask the daemon for the text of `base` with some edits. Each finding names the path of its key. */
 export async function editFile(base: AppliedFile, edits: FileEdit[]) {
   const { topology, generation } = base;

@@ -2,8 +2,10 @@
 
 import { Eye, ListChecks, Plus } from "lucide-preact";
 import { useLayoutEffect } from "preact/hooks";
-import { Notice, View } from "../components";
-import { interfaces, portGroups, topologies } from "../state/inventory";
+import { Card, Notice, View } from "../components";
+import { count } from "../format";
+import { listSome } from "../forms/names";
+import { adoptable, interfaces, portGroups, topologies } from "../state/inventory";
 import { type ObjectRef, route } from "../state/router";
 import { isOperator, isTenant } from "../state/session";
 import { Confirmation } from "./confirmation";
@@ -14,6 +16,7 @@ const Editor = lazy(async () => (await import("./editor_view")).Editor);
 const History = lazy(async () => (await import("./history_view")).History);
 const UndoDialog = lazy(async () => (await import("./review_dialog")).UndoDialog);
 const StarterDialog = lazy(async () => (await import("./start_dialogs")).StarterDialog);
+const AdoptionDialog = lazy(async () => (await import("./start_dialogs")).AdoptionDialog);
 const StartAuditDialog = lazy(async () => (await import("./audit_dialogs")).StartAuditDialog);
 const SuggestionsDialog = lazy(async () => (await import("./audit_dialogs")).SuggestionsDialog);
 
@@ -37,6 +40,30 @@ export function StarterButton() {
     >
       <Plus size={16} /> {title}
     </button>
+  );
+}
+
+/** Offer the libvirt networks and Linux bridges of this host whose running VMs no topology has. */
+export function AdoptionCard() {
+  const candidates = isOperator.value ? adoptable.data.value : undefined;
+  if (!candidates?.length) return null;
+  return (
+    <Card title="Adopt your running VMs">
+      {candidates.map((candidate) => {
+        const title = `Adopt ${candidate.kind} ${candidate.name}`;
+        const dialog = <AdoptionDialog title={title} candidate={candidate} onClose={closeDialog} />;
+        return (
+          <div class="row" key={title}>
+            <button class="primary" onClick={() => (openDialog.value = dialog)}>
+              {title}
+            </button>
+            <span>
+              It has {count(candidate.vms.length, "running VM")}: {listSome(candidate.vms)}.
+            </span>
+          </div>
+        );
+      })}
+    </Card>
   );
 }
 

@@ -40,7 +40,10 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
           traffic may change.
         </Notice>
       )}
-      {notCompared.length > 0 && (
+      {declared?.is_handover && (
+        <p>The VMs keep their network. The ACLs apply only while this topology exists.</p>
+      )}
+      {notCompared.length > 0 && !declared?.is_handover && (
         <Notice tone="warn">
           Other traffic may change too, because these changes were not fully compared:{" "}
           {notCompared.join("; ")}

@@ -1,11 +1,12 @@
 /** The two ways to start a site: create a network for VMs, or adopt the one in which they already run. */
 
 import { useId, useState } from "preact/hooks";
+import type { Schemas } from "../api/client";
 import { Dialog } from "../components";
 import { FieldView } from "../forms/field_view";
 import type { Field } from "../forms/form";
 import { Failure, useTask } from "./feedback";
-import { loadStarter } from "./files";
+import { loadAdoption, loadStarter } from "./files";
 import { type Proposal, proposeStarter } from "./proposals";
 import { ReviewDialog } from "./review_dialog";
 
@@ -15,7 +16,7 @@ interface Props {
 }
 
 interface StartProps extends Props {
-  introduction?: string;
+  introduction: string;
   fields: Omit<Field, "choices">[];
   load(answers: Record<string, string>): ReturnType<typeof loadStarter>;
 }
@@ -44,7 +45,7 @@ function StartDialog({ introduction, fields, load, ...frame }: StartProps) {
   return (
     <Dialog {...frame} footer={footer}>
       <form id={formId} class="change-form" onSubmit={submit}>
-        {introduction && <p>{introduction}</p>}
+        <p>{introduction}</p>
         {fields.map((field) => (
           <FieldView
             field={{ ...field, choices: [], value: answers[field.id] }}
@@ -81,6 +82,24 @@ export function StarterDialog(props: Props) {
         },
       ]}
       load={loadNetwork}
+    />
+  );
+}
+
+export function AdoptionDialog({ candidate, ...props }: Props & { candidate: Schemas["AdoptableView"] }) {
+  const keepNat = {
+    id: "keepNat",
+    label: "Leave NAT to libvirt",
+    control: "checkbox",
+    value: "",
+    hint: "Open connections to the outside then survive, but the router cannot forward ports.",
+  } as const;
+  return (
+    <StartDialog
+      {...props}
+      introduction="The VMs keep running, with their addresses and their XML. The command “vswitchctl destroy” gives them back."
+      fields={candidate.kind === "network" ? [keepNat] : []}
+      load={(answers) => loadAdoption({ name: candidate.name, keep_nat: Boolean(answers.keepNat) })}
     />
   );
 }

@@ -33,14 +33,33 @@ function hostDevices({ written }: Subject) {
     });
 }
 
+/** Return the bridge of an adopted network, which the host reaches through its Linux bridge instead of a port. */
+function bridgeOfAdopted({ written }: Subject, network: string): unknown {
+  const keyOf = (node: string, key: string) => valueAt(written, ["nodes", node, key]);
+  const linuxBridge = keysAt(written, ["nodes"]).find(
+    (node) => keyOf(node, "external") && keyOf(node, "network") === network,
+  );
+  return linuxBridge && keyOf(linuxBridge, "bridge");
+}
+
 export function askHostPort(form: Form, network: string, sibling: string): FileEdit[] {
   const devices = hostDevices(form.subject);
   const models = devices.filter((device) => device.network === sibling);
+  const bridge = bridgeOfAdopted(form.subject, sibling);
   const question = { label: "Let the host connect to the VMs", control: "checkbox", initial: "on" } as const;
-  if (!models.length || !form.ask("host port", question)) return [];
-  const taken = devices.map(({ name }) => name);
+  if (!(models.length || bridge) || !form.ask("host port", question)) return [];
+  const taken = [...devices.map(({ name }) => name), ...namesOf(form.subject.topology.nodes)];
   const name = unusedName(`host-${network}`, taken, MAX_DEVICE_NAME);
-  return models.map(({ parent }) => ({ op: "set", path: [...parent, name], value: { network, ip: "auto" } }));
+  const device = { network, ip: "auto" };
+  if (models.length)
+    return models.map(({ parent }) => ({ op: "set", path: [...parent, name], value: device }));
+  return [
+    {
+      op: "add",
+      path: ["nodes", name],
+      value: { kind: "host-port", bridge, interfaces: { [name]: device } },
+    },
+  ];
 }
 
 /** Offer a copy of the sibling's rules, in which those about the sibling are about the new network. */
@@ -68,7 +87,10 @@ export function askAclCopy(entry: Entry, network: string, sibling: string): File
 /** Return the host's devices in a network, and the ACL of its name if nothing else uses that. */
 export function findAccessOf(subject: Subject, network: string): KeyPath[] {
   const devices = hostDevices(subject).filter((device) => device.network === network);
-  const paths: KeyPath[] = devices.map(({ parent, name }) => [...parent, name]);
+  const paths: KeyPath[] = devices.map(({ parent, name }) => {
+    const isOnlyDevice = keysAt(subject.written, parent).length === 1;
+    return isOnlyDevice ? parent.slice(0, -1) : [...parent, name];
+  });
   const acls = subject.topology.networks?.[network].portgroups?.default?.acls ?? [];
   if (acls.includes(network) && usersOf(subject, network).length === 1) paths.push(["acls", network]);
   return paths;

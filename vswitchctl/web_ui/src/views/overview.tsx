@@ -13,7 +13,7 @@ import {
 } from "lucide-preact";
 import type { Schemas } from "../api/client";
 import { Card, Empty, ObjectLink, View } from "../components";
-import { StarterButton } from "../editor";
+import { AdoptionCard, StarterButton } from "../editor";
 import { count, formatNumber, formatRate } from "../format";
 import { idOf, interfaceLabel, isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { isStatusCurrent, outOfSync, problems, status, warningKinds } from "../state/health";
@@ -223,6 +223,7 @@ export function Overview() {
       <ProblemCard title="Problems" items={problems.value} />
       <ProblemCard title="Not in sync" items={syncItems()} />
       <ProblemCard title="In maintenance" items={maintenanceItems()} />
+      <AdoptionCard />
       <Totals />
       {!isTenant.value && (
         <div class="card-grid">
