@@ -17,18 +17,19 @@ MAX_LINES = 4
 
 _OS_KEN = Path(os_ken.__file__).parent
 _RUNNER = Path(__file__).parent.parent
+_CALLS_HANDLERS = str(Path(__file__).with_name("handlers.py"))
 
 Stack = tuple[tuple[str, int], ...]
 """The file and the line of each call, beginning with the innermost."""
 
 
 def read_stack(frame: FrameType | None, depth: int) -> Stack:
-    """Return a frame and its callers. The module `traceback` would take longer than a packet-in."""
+    """Return a frame and its callers up to the handler. `traceback` would take longer than a packet-in."""
     calls = []
     for _ in range(depth):
-        if frame is None:
+        if frame is None or (file := frame.f_code.co_filename) == _CALLS_HANDLERS:
             break
-        calls.append((frame.f_code.co_filename, frame.f_lineno))
+        calls.append((file, frame.f_lineno))
         frame = frame.f_back
     return tuple(calls)
 
