@@ -164,6 +164,11 @@ def test_the_web_ui_shows_the_lines(stack: Stack, browser: Browser, tmp_path: Pa
         with page_of(browser, stack) as page:
             show(page, "path?from=sdn/h0&to=sdn/h1&protocol=udp&port=3")
             expect(page.locator(".stage.stops")).to_contain_text(f"out by port 9 ({called(3)})")
+            stack.ofctl("add-flow", "s0", "arp,actions=drop")
+            run("ip", "-n", "h0", "neigh", "flush", "all")
+            show(page, "path?from=sdn/h0&to=sdn/h1")
+            expect(page.locator(".stages")).to_contain_text("sends an ARP request")
+            expect(page.locator(".path-stages")).to_contain_text(f"switch normally ({called(1)})")
             show(page, "flows?bridge=s0")
             expect(rows(page, "Flows").filter(has_text="out by port 9")).to_contain_text(called(3))
 

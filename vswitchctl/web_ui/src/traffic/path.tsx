@@ -101,8 +101,11 @@ export function Path() {
       <div class="path-result">
         {trace && (
           <section class="path-stages" aria-label="Stages" key={key}>
-            <Stages way={trace.forth} topology={trace.topology} generation={generation} />
-            {trace.back && (
+            {trace.hints?.map((hint) => (
+              <p class="soft">{hint}</p>
+            ))}
+            <Stages way={trace.obstacle ?? trace.forth} topology={trace.topology} generation={generation} />
+            {trace.back && !trace.obstacle && (
               <details class="path-reply" open={!trace.delivered}>
                 <summary>{REPLY_TITLES[trace.back.verdict] ?? "The reply does not come back"}</summary>
                 <Stages way={trace.back} topology={trace.topology} generation={generation} />
