@@ -14,12 +14,10 @@ from tests.support.vms.libvirt_networks import start_network
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
 
-pytestmark = pytest.mark.both_datapaths
-
 GATEWAY, HOST, OUTSIDE = "192.168.122.1", "192.0.2.10", "192.0.2.1"
 ADDRESSES = {"web": "192.168.122.20", "fixed": "192.168.122.254"}
 MACS = {name: f"52:54:00:aa:00:0{number}" for number, name in enumerate([*ADDRESSES, "db", "late"])}
-INTERVAL = scaled(0.1)
+INTERVAL = min(scaled(0.1), 0.25)
 
 DEFAULT = f"""
 <network><name>default</name><forward mode='nat'/><bridge name='virbr0'/>
@@ -32,10 +30,18 @@ LAN = f"""
 ip netns add lan; ip link add eth0 up type veth peer name eth0 netns lan
 ip -n lan address add {OUTSIDE}/24 dev eth0; ip -n lan link set eth0 up
 """
+NAT_WITHOUT_IPTABLES = """
+mount --bind /bin/true /usr/sbin/iptables
+nft 'table ip libvirt { chain out { type nat hook postrouting priority 100
+    iifname virbr0 oif eth0 masquerade; }; }'
+"""
+"""The kernel of `kernel-vm --built-uml` lacks the iptables extensions that libvirt's NAT needs."""
 
 
 def start_default(host):
     host.run("sh", "-ec", f"{LAN} ip address add {HOST}/24 dev eth0; ip route add default via {OUTSIDE}")
+    if not host.succeeds("iptables", "-A", "OUTPUT", "-m", "conntrack", "--ctstate", "NEW"):
+        host.run("sh", "-ec", NAT_WITHOUT_IPTABLES)
     start_network(host, "default", DEFAULT)
     host.virsh("net-autostart", "default")
 
@@ -82,6 +88,7 @@ def own_namespace(host):
 
 
 @pytest.mark.alone
+@pytest.mark.both_datapaths
 def test_three_vms_on_default_are_adopted_and_given_back(host, stack):
     start_default(host)
     guests = {"web": boot(host, "web"), "db": boot(host, "db")}
