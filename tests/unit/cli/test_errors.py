@@ -83,8 +83,8 @@ def test_a_socket_that_another_user_may_not_open(api: Served, tmp_path: Path) ->
     )
     line = one_line(Result(done.returncode, done.stdout, done.stderr))
     assert line == (
-        f"error: permission denied for the daemon's socket {api.socket}; run the command as root: sudo "
-        "vswitchctl ..."
+        f"error: permission denied for the daemon's socket {api.socket}; enter your lab with "
+        "'vswitchctl sandbox', or run the command as root: sudo vswitchctl ..."
     )
 
 
