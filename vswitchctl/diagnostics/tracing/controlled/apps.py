@@ -39,10 +39,10 @@ class Apps:
         """The source port of a real connection like the traced one, if an app has sent flows for it."""
         self.may_read_flags = False
         """Whether a flow or an app may have looked at the TCP flags of a traced packet."""
-        self._now = time.monotonic()
+        self.now = time.monotonic()
 
     def describe_age(self, moment: float) -> str:
-        seconds = max(1, round(self._now - moment))
+        seconds = max(1, round(self.now - moment))
         return f"{seconds} s ago" if seconds < 120 else f"{seconds // 60} min ago"
 
     def flows(self, bridge: str) -> list[CountedFlow]:

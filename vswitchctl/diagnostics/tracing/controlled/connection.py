@@ -39,7 +39,7 @@ class _Leg(NamedTuple):
 
 
 class _Unresolved(Exception):
-    """The packet cannot be built, because nobody tells its sender the MAC address."""
+    """The packet cannot be built, because its sender gets no answer with the MAC address."""
 
 
 class ControlledConnection:

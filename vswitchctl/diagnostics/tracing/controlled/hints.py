@@ -160,7 +160,8 @@ def _shadowed(hosts: Hosts, step: TraceStep, packet: KnownFields, *, arrives: bo
     matching = [flow for flow in lower if not _differences(flow, packet)]
     for flow in sorted(matching, key=lambda flow: -priority(flow.key)):
         view = hosts.apps.view(step.bridge, flow)
-        is_default = normal_match(view.match) < normal_match(winner.match) and (arrives or not view.match)
+        is_wider = normal_match(view.match) < normal_match(winner.match)
+        is_default = is_wider and (arrives or not view.match or view.actions == "drop")
         if view.actions != winner.actions and not is_default:
             text = f"on {step.bridge}, priority {step.priority} shadows a flow with priority {view.priority}"
             yield _Hint(f"{text}: {view.words}", view.installed_by)

@@ -27,6 +27,8 @@ from vswitchctl.runtime.differences import only_keys, without_keys
 from vswitchctl.runtime.grouping import without_duplicates
 
 MAX_DEEDS = 3
+HANDLING_TIME = 1.0
+"""For these seconds, an earlier packet-in tells more than one whose handler has not finished."""
 
 _PROTOCOL = ("dl_type", "nw_proto")
 _PURPOSE = ("arp_op", "icmp_type", "icmpv6_type", "tcp_flags")
@@ -42,7 +44,12 @@ def find_observation(
 ) -> Observation | None:
     macs = (fields["dl_dst"] + fields["dl_src"]).replace(":", "")
     recent = apps.record.ask_about(bridge, list[PacketIn], "packet-ins", port, macs) or []
-    for packet_in in sorted(recent, key=lambda one: one.time, reverse=True):
+
+    def relevance(packet_in: PacketIn) -> tuple[bool, float]:
+        is_finished = bool(packet_in.returns or packet_in.exception)
+        return is_finished or packet_in.time < apps.now - HANDLING_TIME, packet_in.time
+
+    for packet_in in sorted(recent, key=relevance, reverse=True):
         with suppress(UserError, *PROTOCOL_ERRORS):  # A malformed frame is not like the traced one.
             seen = decode_frame(bytes.fromhex(packet_in.frame))
             if _is_alike(without_keys(fields, assumed), seen):
