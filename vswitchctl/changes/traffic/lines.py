@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final, NamedTuple
 
 from vswitchctl.changes.traffic.difference import Difference
@@ -217,12 +218,19 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
 
 
 def _moves_inside(group: Group, ids: Ranges) -> bool:
-    """Check whether the addresses behind an uplink all belong to networks that the change adds."""
+    """Check whether the addresses behind an uplink all belong to networks that the change adds.
+
+    Addresses that a rule has named do not count, because they are evidently in use outside.
+    """
     if not group.port.is_uplink or group.before is None or group.after is None:
         return False
     added = without_keys(group.after.site.topology.networks, group.before.site.topology.networks)
     new_addresses = Ranges.union(subnets(network.subnets) for network in added.values())
-    return not ids - new_addresses
+    if ids - new_addresses:
+        return False
+    rules = chain.from_iterable(group.before.site.topology.acls.values())
+    named = subnets(tuple(rule.peer.cidr for rule in rules if rule.peer.cidr))
+    return not ids & named
 
 
 def _find_involved(*sides: tuple[Group, list[Station]]) -> tuple[str, ...]:
