@@ -17,7 +17,7 @@ MAY_BE_LOST = {
     "SQLite syncs the file": "intent/copies/saved_rows.py",
     "The files are logs, or in a run directory": """
         api/server.py app_runner/listener.py http_server/unix_socket.py daemon/cleanup.py daemon/launch.py
-        drivers/boot_records.py drivers/dnsmasq/* features/controllers/* lab/*
+        drivers/boot_records.py drivers/dnsmasq/* features/controllers/* lab/* sandbox/*
         drivers/processes/*_process.py drivers/processes/ovs_daemon.py drivers/processes/report_filter.py""",
     "The files belong to the kernel": "drivers/netlink/* drivers/through_host/sysctls.py",
     "The daemon writes the file again at its start": "drivers/libvirt/lease_file.py",
@@ -25,6 +25,7 @@ MAY_BE_LOST = {
         cluster/backups/backup.py cluster/backups/daily.py topology/formats/mininet_import/*
         drivers/namespace_exec.py web_ui/bundle.py""",
     "They only test whether a write would succeed": "daemon/start_checks.py runtime/disk_faults.py",
+    "Its `unlink` removes a callback of a thread": "app_runner/green/threads.py",
     "The output is a stream": "cli/capture.py cli/commands.py cli/main.py",
 }
 

@@ -70,6 +70,7 @@ PLAIN_IN_FILE: dict[str, set[str]] = {
     "diagnostics/doctor/files.py": {"_RECOMMENDED_MODES[file.kind]"},
     "diagnostics/doctor/kernel.py": {"' '.join(missing)"},
     "diagnostics/doctor/reconcile.py": {"name"},
+    "diagnostics/tracing/controlled/connection.py": {"command"},
     "diagnostics/verification/unknowns.py": {"bridge.name"},
     "drivers/host_firewall.py": {"device", "direction", "option"},
     "drivers/libvirt/units.py": {"'virtnetworkd virtqemud' if is_modular else 'libvirtd'"},
@@ -84,6 +85,7 @@ PLAIN_IN_FILE: dict[str, set[str]] = {
     "lab/lab.py": {"self.name"},
     "pki/authority.py": {"flags"},
     "pki/private_file.py": {"os.geteuid()"},
+    "sandbox/requirements.py": {"setting"},
     "starter/templates.py": {"_written_names(proposal)[0]"},
     "topology/formats/mininet_import/notes.py": {"file"},
 }
