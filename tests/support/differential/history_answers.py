@@ -11,10 +11,20 @@ from typing import NamedTuple
 import httpx
 
 from tests.support.daemon.stack import Stack
+from tests.support.differential.addresses import BRANCH_CLIENT, BRANCH_SUBNET
 from tests.support.differential.assertion_answers import AssertionAnswers
 from tests.support.differential.draft import Document, list_interfaces
 from tests.support.differential.generator import Generator
-from tests.support.differential.layout import Place, is_ipv6, is_primary, list_nat_addresses, list_places
+from tests.support.differential.layout import (
+    Entrance,
+    Place,
+    find_router,
+    is_ipv6,
+    is_primary,
+    list_entrances,
+    list_nat_addresses,
+    list_places,
+)
 from tests.support.differential.outside import forget_neighbours
 from tests.support.differential.packets import Fates, Packet, list_packets, list_ports, probe
 from tests.support.differential.tally import Tally
@@ -44,7 +54,20 @@ class _Step(NamedTuple):
     def has_receiver(self, packet: Packet) -> bool:
         """Check whether anything has the destination. If not, even an allowed packet gets no answer."""
         addresses = {place.address for place in list_places(self.document)}
+        if packet.destination == BRANCH_CLIENT and not packet.source.is_outside:
+            routes = find_router(self.document, packet.source.namespace).get("routes", ())
+            return any(route["to"] == BRANCH_SUBNET for route in routes)  # Other routes lead to the internet.
+        holders = addresses.union(self.document["nodes"])
+        for entrance in list_entrances(self.document):
+            is_used = entrance.address == packet.destination and entrance.has_port(packet.port)
+            if is_used and holders.isdisjoint(self._list_targets(entrance)):
+                return False  # Nobody holds the virtual IP.
         return packet.destination in addresses.union(list_nat_addresses(self.document))
+
+    def _list_targets(self, entrance: Entrance) -> list[str]:
+        floating = self.document["routers"][entrance.router]["floating"]
+        targets = entrance.forward.get("to") or [floating[entrance.address]]
+        return [target.partition(":")[0] for target in targets]
 
     def connects(self, source: str, to: str, port: int) -> bool:
         for packet, fates in self.fates.items():
