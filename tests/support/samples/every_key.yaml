@@ -283,3 +283,16 @@ nodes:
   two: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: lan}}}
 links:
   - {ends: [remote, br-hv1], kind: vxlan, port: 4790}
+---
+# An adopted network exists on one host.
+name: adopted
+networks:
+  default:
+    subnets: 192.168.122.0/24
+    range: 192.168.122.2-192.168.122.254
+    libvirt: true
+    adopted: {ip: 192.168.122.1, mac: "52:54:00:0a:cd:21"}
+nodes:
+  br-a: {kind: bridge}
+  virbr0: {kind: linux-bridge, external: true, network: default, bridge: br-a}
+  h1: {kind: namespace, bridge: br-a, interfaces: {eth0: {network: default, ip: 192.168.122.9/24}}}

@@ -79,7 +79,7 @@ WITHOUT = {
     *("GET /operations/{operation_id}", "GET /operations/{operation_id}/events", "POST /trace/switch"),
     *("GET /traffic", "GET /topologies/{name}:reachability"),
     *("POST /captures:stop", "GET /hosts:connectivity", "POST /hosts:announce"),
-    *("GET /vms:adoptable", "GET /vms:adoption"),
+    "GET /vms:adoptable",
     *("GET /vms:discover", "GET /migrations/{migration}", "POST /topologies:validate"),
     *("GET /topologies/{topology}/history/{generation}", "GET /topologies/{topology}/networks/{name}"),
     "GET /topologies/{topology}/history/{generation}/impact",
