@@ -134,6 +134,7 @@ def test_two_labs():
         assert not two.topologies()
         assert "1 received" in one.run("h1", "ping -c 1 h3")
         assert httpx.get(one.app_url(8080) + "/stats/switches", trust_env=False).json() == [1]
+        assert one.app_exceptions(one.topologies()[0].name) == ()
 """
     user.save("test_two.py", two_labs)
     assert "2 passed" in user.run("env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", "pytest", "-W", "error")

@@ -8,9 +8,10 @@ import time
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from vswitchctl.drivers.app_socket import ask_app
+from vswitchctl.drivers.app_socket import ask_child
 from vswitchctl.drivers.child_process import Children
 from vswitchctl.errors import AppFailed, Unreachable, UserError
+from vswitchctl.runtime.app_lines import LISTENER_VARIABLE
 from vswitchctl.runtime.app_record import HANGING, AppState
 from vswitchctl.runtime.time_scale import scaled
 
@@ -26,14 +27,17 @@ T = TypeVar("T")
 class ChildApp:
     def __init__(self, address: str, arguments: list[str], children: Children) -> None:
         """Start the apps, and wait until they listen."""
-        self._address = address
         ours, theirs = socket.socketpair()
-        with ours, theirs:
+        with ours, theirs, socket.socket(socket.AF_UNIX) as listener:
+            listener.bind("")  # The kernel chooses an abstract name (unix(7), "Autobind feature").
+            listener.listen()
+            self._socket_name: bytes = listener.getsockname()
             ours.settimeout(scaled(60.0))
             self._lines = children.enter_context(ours.makefile())
             environment = {**os.environ, READY_VARIABLE: str(theirs.fileno())}
+            environment[LISTENER_VARIABLE] = str(listener.fileno())
             command = ["vswitchctl.cli.main", "app", "run", f"--listen={address}", *arguments]
-            children.start(command, env=environment, pass_fds=[theirs.fileno()])
+            children.start(command, env=environment, pass_fds=[theirs.fileno(), listener.fileno()])
         self._wait_for({STARTED})
 
     def wait_for_bridges(self, dpids: Iterable[str]) -> None:
@@ -79,7 +83,7 @@ class ChildApp:
 
     def _ask(self, kind: type[T], subject: str) -> T:
         try:
-            return ask_app(self._address, kind, subject)
+            return ask_child(self._socket_name, kind, subject)
         except (OSError, ValueError) as error:
             raise AppFailed(f"the app has ended or does not answer: {error}", _REMEDY) from error
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import time
 from collections.abc import Hashable
@@ -23,7 +24,6 @@ T = TypeVar("T")
 
 def ask_app(controller: str, kind: type[T], subject: str, *arguments: object) -> T:
     """Raise ConnectionRefusedError unless `app run` has this address, and else OSError or ValueError."""
-    deadline = time.monotonic() + TIMEOUT
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(TIMEOUT)
         connection.connect(socket_name(controller))
@@ -31,12 +31,27 @@ def ask_app(controller: str, kind: type[T], subject: str, *arguments: object) ->
         owner = Path(controller.removeprefix(UNIX)).stat().st_uid if controller.startswith(UNIX) else 0
         if peer_uid(connection) != owner and not controller.startswith("tcp:"):
             raise PermissionError("another user answers")
-        connection.sendall(json.dumps([subject, *arguments]).encode() + b"\n")
-        reply = bytearray()
-        while data := connection.recv(1 << 20):
-            reply += data
-            if len(reply) > MAX_REPLY_BYTES or time.monotonic() > deadline:
-                raise TimeoutError("the reply does not end")
+        return _exchange(connection, kind, [subject, *arguments])
+
+
+def ask_child(name: bytes, kind: type[T], subject: str) -> T:
+    """Ask on the abstract socket that this process has passed to `app run`."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(TIMEOUT)
+        connection.connect(name)
+        if peer_uid(connection) != os.geteuid():
+            raise PermissionError("another user answers")
+        return _exchange(connection, kind, [subject])
+
+
+def _exchange(connection: socket.socket, kind: type[T], question: list[object]) -> T:
+    deadline = time.monotonic() + TIMEOUT
+    connection.sendall(json.dumps(question).encode() + b"\n")
+    reply = bytearray()
+    while data := connection.recv(1 << 20):
+        reply += data
+        if len(reply) > MAX_REPLY_BYTES or time.monotonic() > deadline:
+            raise TimeoutError("the reply does not end")
     answer: T = _adapter(cast(Hashable, kind)).validate_json(reply)
     return answer
 

@@ -9,6 +9,9 @@ from vswitchctl.runtime.time_scale import scaled
 
 TIMEOUT = scaled(2.0)
 
+LISTENER_VARIABLE = "APP_RUN_QUESTIONS_FD"
+"""The Python client passes a socket of its own, because it cannot reach an abstract one in a sandbox."""
+
 EARLIER_RUN = "older than the running app"
 
 

@@ -22,7 +22,7 @@ from vswitchctl.app_runner.record.hangs import Hangs
 from vswitchctl.app_runner.record.own_lines import OwnLines
 from vswitchctl.app_runner.record.packet_ins import PacketIns
 from vswitchctl.app_runner.record.sent_messages import SentMessages
-from vswitchctl.runtime.app_lines import TIMEOUT, socket_name
+from vswitchctl.runtime.app_lines import LISTENER_VARIABLE, TIMEOUT, socket_name
 from vswitchctl.runtime.app_record import AppState
 from vswitchctl.runtime.socket_peer import peer_uid
 
@@ -65,7 +65,6 @@ class Recorder:
         service.register_handler(ofp_event.EventOFPPacketIn, self._handlers.note_arrival)
         for address in addresses:
             listener = _socket.socket(socket.AF_UNIX)  # gevent has replaced the class in `socket`.
-            listener.settimeout(None)
             try:
                 listener.bind(socket_name(address))
             except OSError as error:
@@ -73,8 +72,12 @@ class Recorder:
                 continue
             listener.listen()
             _start_native_thread(self._accept, (listener,))
+        if descriptor := os.environ.pop(LISTENER_VARIABLE, None):
+            os.set_inheritable(int(descriptor), False)
+            _start_native_thread(self._accept, (_socket.socket(fileno=int(descriptor)),))
 
     def _accept(self, listener: Any) -> NoReturn:
+        listener.settimeout(None)
         while True:
             descriptor, _ = listener._accept()
             connection: Any = _socket.socket(fileno=descriptor)
