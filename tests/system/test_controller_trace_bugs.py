@@ -21,7 +21,7 @@ from vswitchctl.client import Client
 from vswitchctl.errors import AppFailed
 
 APP = """
-import json
+import itertools, json
 from ryu.base.app_manager import RyuApp
 from ryu.controller import handler, ofp_event
 from ryu.lib import hub
@@ -53,6 +53,10 @@ class App(RyuApp):
         add(dp, 9, [out(2)], 23)  # 23
         add(dp, 9, [], 23)
         json.loads("{}", object_hook=lambda _: add(dp, 9, [], 24))  # 24
+        if dp.id == 1:
+            add(dp, 9, [out(2)], 25)  # 25
+        else:
+            add(dp, 9, [out(2)], 25)
         if ofp.OFP_VERSION > 1:
             dp.send_msg(p.OFPGroupMod(dp, group_id=1, buckets=[p.OFPBucket(actions=[out(9)])]))  # 30
             add(dp, 9, [p.OFPActionGroup(1)], 30)
@@ -104,7 +108,8 @@ class App(RyuApp):
             case 11:
                 hub.Event().wait()  # 11
             case 12:
-                while True: pass  # 12
+                for number in itertools.count():
+                    if number < 0: number = 0  # 12
             case 13:
                 send(2, msg.data[:-1] + b"!")  # 13
             case _:
@@ -169,7 +174,7 @@ def expect(client: Client, mark: int | str, words: str, to: str = "h1") -> None:
 def test_a_trace_names_the_faulty_line(
     stack: Stack, client: Client, tmp_path: Path, version: str, hang: int
 ) -> None:
-    with controller(tmp_path, {"app.py": APP}):
+    with controller(tmp_path, {"app.py": APP}) as process:
         start(client, tmp_path, version)
         run("ip", "-n", "h0", "neigh", "flush", "all")
         healthy = stack.cli("trace", "h0", "h1", code=1)
@@ -178,6 +183,7 @@ def test_a_trace_names_the_faulty_line(
         assert "hint" not in healthy
         for port, words in (IN_FLOWS | (AFTER_OPENFLOW_10 if version != "OpenFlow10" else {})).items():
             expect(client, port, words)
+        expect(client, 25, "s1 would send the packet back")
 
         _, advice = client.trace("h0", "h1", protocol="udp", port=2).sentence.split("to send one, run: ")
         stack.cli(*shlex.split(advice)[1:])
@@ -193,8 +199,11 @@ def test_a_trace_names_the_faulty_line(
         expect(client, 10, "NO_FWD on the port of s0 to s1")
 
         send(hang)
+        send(hang)
         expect(client, hang, "busy or waiting")
         until(lambda: f"now at {line(hang)}" in (tmp_path / "output").read_text(), "the log names the hang")
+        process.terminate()
+        assert process.wait(60) == 0
 
 
 @pytest.mark.parametrize("version", ["OpenFlow10", "OpenFlow13"])

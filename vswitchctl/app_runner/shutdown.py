@@ -6,6 +6,7 @@ import atexit
 import gc
 import io
 import logging
+import os
 import signal
 import socket
 import sys
@@ -17,12 +18,14 @@ from functools import partial
 from typing import Any
 
 import gevent
+from gevent.monkey import get_original
 from greenlet import greenlet
 from os_ken.base.app_manager import AppManager
 from os_ken.controller import controller
 from os_ken.lib import hub
 
 from vswitchctl.app_runner.app_errors import format_traceback
+from vswitchctl.runtime.app_record import HANGING
 
 LOG = logging.getLogger(__name__)
 
@@ -31,12 +34,16 @@ _PATIENCE = 1.0
 _ECHO = 0.2
 """Signals within these seconds count as one, because `timeout` signals both the process and its group."""
 
+_native_lock, _start_native_thread = get_original("_thread", ["allocate_lock", "start_new_thread"])
+
 
 def prepare() -> None:
     """Make a signal raise KeyboardInterrupt in the calling thread, because the others would swallow it."""
     main = hub.getcurrent()
     reader, writer = socket.socketpair()
     times: list[float] = []
+    unheard = _native_lock()
+    unheard.acquire()
 
     def on_signal(*_: object) -> None:
         times.append(time.monotonic())
@@ -48,9 +55,15 @@ def prepare() -> None:
             raise KeyboardInterrupt
         else:
             writer.send(b"!")
+            _start_native_thread(repeat_if_unheard, ())
+
+    def repeat_if_unheard() -> None:
+        while not unheard.acquire(timeout=HANGING):
+            os.kill(os.getpid(), signal.SIGTERM)
 
     def interrupt_main() -> None:
         reader.recv(1)
+        unheard.release()
         hub.kill(main, KeyboardInterrupt)
 
     hub.spawn(interrupt_main)

@@ -70,6 +70,8 @@ class Handlers:
             if outcome is not None:
                 outcome.exception = noted
             app_manager.LOG.exception(_FAILURE, app.name, handler.__name__, type(event).__name__)
+            if isinstance(error, KeyboardInterrupt):  # The waiting events would probably hang too.
+                raise GreenletExit from None
         else:
             if outcome is not None:
                 outcome.returns += read_stack(call.frame, 1) or _locate(handler)

@@ -29,9 +29,16 @@ def read_stack(frame: FrameType | None, depth: int) -> Stack:
     for _ in range(depth):
         if frame is None or (file := frame.f_code.co_filename) == _CALLS_HANDLERS:
             break
-        calls.append((file, frame.f_lineno))
+        calls.append((file, frame.f_lineno or _find_previous_line(frame)))
         frame = frame.f_back
     return tuple(calls)
+
+
+def _find_previous_line(frame: FrameType) -> int:
+    """The jump at the end of a loop may have no line (PEP 626), and that is where a busy thread pauses."""
+    code = frame.f_code
+    lines = [line for start, _, line in code.co_lines() if line and start <= frame.f_lasti]
+    return lines[-1] if lines else code.co_firstlineno
 
 
 class OwnLines:

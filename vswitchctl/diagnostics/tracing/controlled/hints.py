@@ -73,6 +73,7 @@ def _other_flows(hosts: Hosts, walk: Walk, number: int, *, arrives: bool, is_las
         yield from _sent_in_vain(hosts, step, packet, walk.packet_ins[number].sent)
     yield from _shadowed(hosts, step, packet, arrives=arrives)
     if is_last and not arrives:
+        yield from _wrong_turn(hosts, walk, number)
         yield from _unmatched(hosts, walk, step, packet)
 
 
@@ -168,6 +169,24 @@ def _shadowed(hosts: Hosts, step: TraceStep, packet: KnownFields, *, arrives: bo
             return
 
 
+def _wrong_turn(hosts: Hosts, walk: Walk, number: int) -> Iterator[_Hint]:
+    """Name the previous bridge's flow if this one would send the packet back, because either may be wrong."""
+    step = walk.controlled[number]
+    in_port = parse_pairs(walk.steps[number].match)["in_port"]
+    if f"output:{in_port}" not in step.actions:
+        return
+    way = [walk.controlled[earlier] for earlier in walk.way_to(number) if earlier in walk.controlled]
+    before = [other for other in way if other.bridge != step.bridge]
+    if before and before[-1].table != PACKET_OUT and (flow := hosts.flow_of(before[-1])):
+        text = f"{step.bridge} would send the packet back, so the flow of {flow.bridge} may be the wrong one"
+        yield _Hint(f"{text}: {flow.words}", flow.installed_by)
+
+
+def _count_differing_bits(flow: CountedFlow, packet: KnownFields) -> int:
+    matched = oxm_fields(flow.key[3:])
+    return sum(((packet[field][0].value ^ value) & mask).bit_count() for field, value, mask in matched)
+
+
 def _unmatched(hosts: Hosts, walk: Walk, step: TraceStep, packet: KnownFields) -> Iterator[_Hint]:
     """Name the unused flows that would have won if a field or their table were different."""
     visited = {other.table for other in walk.controlled.values() if other.bridge == step.bridge}
@@ -181,7 +200,9 @@ def _unmatched(hosts: Hosts, walk: Walk, step: TraceStep, packet: KnownFields) -
         fields = _differences(flow, packet)
         is_near = 0 < len(fields) <= MAX_DIFFERENCES and packet.keys() >= set(fields)
         if (would_win and is_near) or (table not in visited and not fields):
-            candidates.append((len(fields), -len(flow.key), flow, fields))
+            candidates.append(
+                (len(fields), -len(flow.key), _count_differing_bits(flow, packet), flow, fields)
+            )
     for *_, flow, fields in sorted(candidates)[:MAX_OF_A_KIND]:
         view = hosts.apps.view(step.bridge, flow)
         names = " and ".join(ALL_BY_HEADER[field].name for field in fields)

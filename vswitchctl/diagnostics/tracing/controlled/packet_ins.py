@@ -105,7 +105,9 @@ def describe_outcome(packet_in: PacketIn, *, is_busy: bool) -> str:
     if packet_in.exception:
         deeds.append(f"raised {packet_in.exception}")
     elif not packet_in.returns and not deeds:
-        return "the app has not finished handling it" if is_busy else "no handler of the app took it"
+        if is_busy:
+            return "the app has not finished handling it"
+        return "no handler of the app took it, which needs @set_ev_cls(EventOFPPacketIn, MAIN_DISPATCHER)"
     elif packet_in.returns and all(message.kind != "OFPPacketOut" for message in packet_in.sent):
         deeds.append(f"returned without a packet-out ({' and '.join(packet_in.returns)})")
     return f"the handler {', and '.join(deeds)}"
