@@ -77,4 +77,5 @@ def _about_the_script(set_up: SetUp, replay: Replay, file: str) -> Iterator[str]
     if replay.has_background_work and replay.ends != "nothing":
         yield f"{file} stops the hosts' jobs at its end. To keep them, change its last line to: leave nothing"
     if replay.saved:
-        yield f"after 'apply' and before you start an app, read this file and run it as root: sh {file} &"
+        when = "after 'apply' and before you start an app"
+        yield f"{when}, read this file and run it in the sandbox or as root: sh {file} &"
