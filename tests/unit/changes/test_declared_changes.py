@@ -25,6 +25,7 @@ tenants: {red: {}}
 networks:
   web: {tenant: red, portgroups: {db: {mirror: {to: "ns:eth0"}}},
         dhcp: {routes: [{to: 10.8.0.0/24, via: 10.1.0.9}]}}
+  old: {tenant: red, adopted: {ip: 10.2.0.1, mac: "52:54:00:00:00:02"}}
 nodes:
   br: {kind: bridge}
   lb: {kind: linux-bridge, network: web}

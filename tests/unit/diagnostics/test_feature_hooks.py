@@ -3,6 +3,7 @@
 import inspect
 from collections.abc import Callable
 from functools import partial
+from inspect import unwrap
 from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, get_args
 
@@ -128,7 +129,7 @@ def find_severities(check: Callable[..., Any]) -> set[str]:
         elif isinstance(item, partial):
             pending += item.keywords.values()
         elif isinstance(item, FunctionType) and item.__module__ == check.__module__:
-            pending.append(item.__code__)
+            pending.append(unwrap(item).__code__)
         elif isinstance(item, CodeType):
             pending += item.co_consts
             pending += [check.__globals__.get(name) for name in set(item.co_names) - seen]

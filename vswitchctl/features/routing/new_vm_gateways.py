@@ -36,7 +36,7 @@ class NewVmGateways(AnnouncementSource[VmPort]):
     """Finds the ports of VMs that are new in their network. After the daemon's start, all of them are."""
 
     name = "announcements of gateways to new VMs"
-    reads = ("last_pass.intent", "last_pass.desired.ovs.ports", "last_pass.ovs.ofports")
+    reads = ("last_pass.views", "last_pass.desired.ovs.ports", "last_pass.ovs.ofports")
     is_rate_limited = True
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class NewVmGateways(AnnouncementSource[VmPort]):
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[VmPort]:
         def build_frames(port: VmPort) -> Iterator[Frames]:
-            stored = last_pass.intent.get(port.topology)
+            stored = last_pass.views.get(port.topology)
             if port not in self._known or stored is None or port.network not in stored.topology.networks:
                 return
             for mac, address in _gateways(stored.topology, port.network):
@@ -64,9 +64,9 @@ def _vm_ports(last_pass: Pass) -> Iterator[VmPort]:
     numbers = {} if last_pass.ovs is None else last_pass.ovs.ofports
     for key, port in last_pass.desired.ovs.ports.items():
         name = port.owner.topology
-        if port.vif is None or key not in numbers or name not in last_pass.intent:
+        if port.vif is None or key not in numbers or name not in last_pass.views:
             continue
-        network = _networks_of_nics(last_pass.intent[name].topology).get(
+        network = _networks_of_nics(last_pass.views[name].topology).get(
             (port.vif.domain, port.vif.attached_mac)
         )
         if network is not None:
