@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from openflow_apps.lan.gateway import ARP_OR_ND
@@ -35,7 +35,7 @@ from vswitchctl.model.open_networks import OPEN_NETWORKS, OpenNetwork, Origin
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, FloatingRange, PortLimits, Switch, SwitchNetwork, SwitchPort
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, apart, load, move, resubmit, set_field
+from vswitchctl.pipeline.actions import Action, clone, load, move, resubmit, set_field
 from vswitchctl.pipeline.app import BuiltFromParts, Part
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
@@ -164,8 +164,9 @@ def _refusing_flows(network: OpenNetwork) -> Iterator[Flow]:
 def _notice_flows(network: OpenNetwork) -> Iterator[Flow]:
     """Yield the flows that make a notice of each message to a gateway, and of each request for it."""
     flow_cookie = cookie(network.owner)
-    copy = apart(set_field(f.ETH_DST, NOTICE), resubmit(L2_LEARNING))
-    actions = [copy, load(ARP_LEARNED, 1), resubmit(GATEWAY)]
+    # The original goes first, so the notice's meter cannot drop it. `apart` must not be used here.
+    original = clone(load(ARP_LEARNED, 1), resubmit(GATEWAY))
+    actions = [original, set_field(f.ETH_DST, NOTICE), resubmit(L2_LEARNING)]
     unseen: Match = {NETWORK: network.tag, ARP_LEARNED: 0}
     for subnet in network.subnets:
         messages = _MESSAGES[subnet.version]
@@ -244,7 +245,8 @@ def _has_only_declared_mac(port: SwitchPort) -> bool:
 def _flood_parts(network: SwitchNetwork, gateway: int, ports: Sequence[SwitchPort]) -> Iterator[Part]:
     """Keep notices away from endpoints, and so the routed packets for a MAC address that has aged out."""
     to_switches = {port.ofport for port in ports if not port.endpoint}
-    yield narrow_flood_part(NOTICES, network, ports, to_switches, {})
+    without_clones = replace(network, apart=())  # A notice meets no endpoint's rate limit.
+    yield narrow_flood_part(NOTICES, without_clones, ports, to_switches, {})
     if network.learns:
         skipped = {port.ofport for port in ports if _has_only_declared_mac(port)}
         routed: Match = {f.ETH_SRC: gateway, f.ETH_DST: (0, f.GROUP_BIT)}

@@ -78,6 +78,11 @@ nodes:
     tenant: red
     bridge: br-lan
     interfaces: {eth0: {network: office, mac: "02:00:00:00:02:12", storm: {broadcast: 40pps}}}
+  capped:
+    kind: namespace
+    tenant: red
+    bridge: br-web
+    interfaces: {eth0: {network: office, ip: [10.2.0.12/16, "fd00:2::12/64"], qos: capped}}
   blue1:
     kind: namespace
     tenant: blue
@@ -85,6 +90,7 @@ nodes:
     interfaces: {eth0: {network: front, ip: 10.1.0.11/24}}
   blue2: {kind: namespace, tenant: blue, bridge: br-lan, interfaces: {eth0: {network: back}}}
 links: [{ends: [br-lan, br-web]}]
+qos: {capped: {max_pps: 1kpps}}
 acls:
   web: [{direction: in, action: allow, protocol: tcp, ports: 80}]
 """
@@ -293,14 +299,23 @@ def test_replies_to_the_gateway_stay_within_the_storm_limit(
     with packet_socket("nas", "eth0") as listener, packet_socket(guest, "eth0") as sender:
         copies = []
         start = time.monotonic()
-        for _ in range(500):
-            sender.send(reply)
+        for _ in range(50):  # A shorter sleep would still last a whole tick in User Mode Linux.
+            for _ in range(10):
+                sender.send(reply)
             copies += received(listener)
-            time.sleep(0.001)
+            time.sleep(0.01)
         assert reaches("web1", FREE[0])
         copies += received(listener)
         count = sum(frame.startswith(copied_to.to_bytes(6) + reply[6:12]) for frame in copies)
         assert 0 < count <= 40 * (time.monotonic() - start + 1) < 400
+
+
+def test_a_guest_with_a_meter_finds_its_gateway(site: Stack) -> None:
+    """A copy behind the meter would make the switch hang on the kernel datapath."""
+    for guest in ("free", "capped"):
+        run("ip", "-n", guest, "neighbour", "flush", "all")
+        assert reaches(guest, "10.2.0.1")
+        assert reaches(guest, "fd00:2::1")
 
 
 def test_a_guest_without_port_security_leaves_room_for_the_lan(site: Stack) -> None:
