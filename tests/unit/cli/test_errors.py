@@ -30,6 +30,8 @@ AS_NOBODY = (
 )
 """setpriv(1): nobody, who may still read a checkout in the home of root, but neither write nor connect."""
 
+FOR_USERS = "for a lab without root, use 'vswitchctl sandbox', or " if os.geteuid() else ""
+
 
 def one_line(result: Result) -> str:
     assert result.code == 1, result
@@ -46,8 +48,8 @@ def one_line(result: Result) -> str:
 def test_no_daemon(no_daemon: CommandLine, command: tuple[str, ...]) -> None:
     no_daemon.write_topology()
     assert one_line(no_daemon.run(*command)) == (
-        f"error: cannot connect to the daemon at {no_daemon.socket}; to start the daemon, run: sudo "
-        "vswitchctl up"
+        f"error: cannot connect to the daemon at {no_daemon.socket}; {FOR_USERS}"
+        "to start the daemon, run: sudo vswitchctl up"
     )
 
 
@@ -255,7 +257,7 @@ def test_a_conflict_found_at_apply(cli: CommandLine, api: Served, monkeypatch: p
 def test_with_json_an_error_is_one_document_too(no_daemon: CommandLine) -> None:
     result = no_daemon.run("show", "--json")
     assert result.code == 1
-    assert json.loads(result.out)["remedy"] == "to start the daemon, run: sudo vswitchctl up"
+    assert json.loads(result.out)["remedy"] == f"{FOR_USERS}to start the daemon, run: sudo vswitchctl up"
     assert result.err.count("\n") == 1
 
 
