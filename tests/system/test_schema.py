@@ -28,7 +28,7 @@ EXAMPLES_EACH = 15
 POSTS = {"validate_topology", "plan_topology", "plan_destroy", "trace_packet"}
 """What only asks, though it is no GET."""
 
-WITHOUT_LIBVIRT = frozenset({"list_vms", "list_libvirt_networks", "discover_topology"})
+WITHOUT_LIBVIRT = frozenset({"list_vms", "list_libvirt_networks", "discover_topology", "get_adoption_file"})
 """There is none here, and so these may say that it does not answer."""
 
 NOT_ALONE = frozenset({"get_migration"})
@@ -64,6 +64,7 @@ def known(http: httpx.Client, stored: Any) -> dict[str, list[Any]]:
         "b": ["rt-b"],
         "qos": names("/qos"),
         "topology": topologies,
+        "name": topologies,
         "tenant": [*names("/tenants"), "web-acl/red"],
         "network": names("/networks"),
         "bridge": names("/bridges"),
