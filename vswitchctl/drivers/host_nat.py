@@ -15,14 +15,15 @@ from vswitchctl.errors import ApplyError
 def list_dnat_targets() -> set[IPv4Address]:
     """Return the targets of the DNAT rules, except those in named maps. Raises ApplyError."""
     # nft does not show the arguments of an iptables target.
-    texts = re.findall(r"--to-destination (\S+)", _read_iptables())
+    texts = re.findall(r"--to-destination (\S+)", read_iptables())
     for entry in list_ruleset():
         statements = entry.get("rule", {}).get("expr", ())
         texts += [json.dumps(statement["dnat"]) for statement in statements if "dnat" in statement]
     return set(map(IPv4Address, re.findall(r"\d+\.\d+\.\d+\.\d+", " ".join(texts))))
 
 
-def _read_iptables() -> str:
+def read_iptables() -> str:
+    """Return the output of iptables-save, or '' if it is not installed. Raises ApplyError."""
     program = locate_program("iptables-save")
     if program is None:
         return ""

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from ipaddress import IPv4Network, ip_address
 from itertools import chain, count
 from typing import Any, Final
 
 import yaml
 
-from vswitchctl.errors import UserError
+from vswitchctl.drivers.host_firewall import filters_bridges
+from vswitchctl.drivers.transit_rules import find_transit_chains
+from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.model.state.domains import DEFAULT_MTU
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.joined_nics import node_name
@@ -17,6 +19,7 @@ from vswitchctl.model.state.resources import Device
 from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.similar_names import list_some
 from vswitchctl.vms.adoption.candidates import Candidate, Guest
 
 SEARCH_TIMEOUT: Final = scaled(1.0)
@@ -90,7 +93,22 @@ class Draft:
                 f"possible in a topology: {errors[0].message}",
                 "change that setting in libvirt",
             )
-        return StarterView(file=f"{self.topology}.yaml", text=text, checks=tuple(self.notes))
+        notes = (*self.notes, *_describe_bypassed_rules())
+        return StarterView(file=f"{self.topology}.yaml", text=text, checks=notes)
+
+
+def _describe_bypassed_rules() -> Iterator[str]:
+    """Yield a note if the host's firewall may filter inside the Linux bridge, which the VMs leave."""
+    try:
+        routed, bridged = find_transit_chains()
+    except ApplyError as error:
+        remedy = f"Check its rules, which cannot be read ({error.message})."
+    else:
+        chains = bridged + routed if filters_bridges(4) else bridged
+        if not chains:
+            return
+        remedy = f"If it has such rules in {list_some(chains)}, add them to the ACL 'vms' first."
+    yield f"The host's firewall can no longer filter between the VMs, or by a VM's bridge port. {remedy}"
 
 
 def describe_lost_setting(guest: Guest) -> str:

@@ -1,0 +1,75 @@
+"""Find the firewall chains in which the host's owner filters, marks or translates forwarded packets.
+
+A rule can select a VM through a set, a mark or a device pattern, so its conditions are not interpreted.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.drivers.firewall_chains import Chain
+from vswitchctl.drivers.host_nat import read_iptables
+from vswitchctl.drivers.through_host.table import list_ruleset
+
+_LOCAL_HOOKS: Final = ("input", "output")
+_LINK_FAMILIES: Final = ("bridge", "netdev")
+
+_TRANSIT_LINE: Final = re.compile(r"(?:-A |:)(PREROUTING|FORWARD|POSTROUTING|LIBVIRT_FW[IOX]) ")
+_HARMLESS_LINE: Final = re.compile(
+    r"^:\S+ (ACCEPT|-) | -j (ACCEPT|LIBVIRT_\w+|libvirt-\S+)$|^-A LIBVIRT_\w+ -[io] \S+ -j REJECT"
+)
+"""A line of iptables-save that only accepts, or that libvirt has written."""
+
+
+class TransitChains(NamedTuple):
+    """The chains that see routed IPv4 packets, and those that see the frames of a bridge or a device."""
+
+    routed: list[str]
+    bridged: list[str]
+
+
+def find_transit_chains() -> TransitChains:
+    """Return the chains that do more than accept, except libvirt's and vswitchctl's. Raises ApplyError."""
+    chains = sorted({*_nftables_chains(), *_iptables_chains()})
+    return TransitChains(
+        routed=[str(chain) for chain in chains if chain.family in ("ip", "inet")],
+        bridged=[str(chain) for chain in chains if chain.family in _LINK_FAMILIES],
+    )
+
+
+def _nftables_chains() -> Iterator[Chain]:
+    objects = list_ruleset()
+    acting = set()
+    for rule in (entry["rule"] for entry in objects if "rule" in entry):
+        if not all(map(_is_harmless, rule["expr"])):
+            acting.add(Chain(rule["family"], rule["table"], rule["chain"]))
+    for base in (entry["chain"] for entry in objects if "chain" in entry):
+        chain = Chain(base["family"], base["table"], base["name"])
+        if "hook" not in base or chain.table.startswith(("vswitchctl", "libvirt")):
+            continue
+        if base["hook"] in _LOCAL_HOOKS and chain.family not in _LINK_FAMILIES:
+            continue
+        if chain in acting or base.get("policy") == "drop":
+            yield chain
+
+
+def _is_harmless(statement: dict[str, Any]) -> bool:
+    if "jump" in statement:
+        return str(statement["jump"]["target"]).lower().startswith("libvirt")
+    if "xt" in statement:
+        extension = statement["xt"] or {}
+        return extension.get("type") == "match"
+    return statement.keys() <= {"match", "counter", "accept"}
+
+
+def _iptables_chains() -> Iterator[Chain]:
+    """Cover the legacy backend, which nft cannot see, and the rules that were added to libvirt's chains."""
+    table = ""
+    for line in read_iptables().splitlines():
+        if line.startswith("*"):
+            table = line.removeprefix("*")
+        transit = _TRANSIT_LINE.match(line)
+        if transit and not _HARMLESS_LINE.search(line):
+            yield Chain("ip", table, transit[1])
