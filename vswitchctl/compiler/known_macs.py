@@ -44,6 +44,7 @@ class _NetworkView(NamedTuple):
 
     tag: int
     has_local_endpoints: bool
+    has_external_dhcp: bool
     shared: SharedRanges
     ends: list[str]
     endpoints: list[Endpoint]
@@ -64,6 +65,7 @@ def _network_views(
         inputs = (
             network,
             plan.tags[network],
+            plan.topology.networks[network].external_dhcp,
             all_paths[network],
             links.attached[network],
             endpoints.get(network, {}),
@@ -77,6 +79,7 @@ def _network_view(
     bridge: str,
     network: str,
     tag: int,
+    has_external_dhcp: bool,
     paths: Forwarding,
     switches: Mapping[str, str],
     endpoints: Mapping[str, Endpoint],
@@ -93,6 +96,7 @@ def _network_view(
     return _NetworkView(
         tag=tag,
         has_local_endpoints=bridge in hops,
+        has_external_dhcp=has_external_dhcp,
         shared=shared,
         ends=list(attached),
         endpoints=[endpoints[end] for end in attached],
@@ -161,7 +165,6 @@ def _network_table(
     items: Items, view: _NetworkView, ofports: Sequence[int | None], direct_ofports: Sequence[int | None]
 ) -> MacTable:
     tag = view.tag
-    needs_addresses = view.has_local_endpoints
     shared = view.shared
     rows = zip(view.ends, view.endpoints, view.next_hops, ofports, direct_ofports, strict=True)
     tables = []
@@ -169,6 +172,9 @@ def _network_table(
         if ofport is None:
             continue
         is_local = peer == end
+        # The bridge must not answer for an address that the DHCP server may have given to another machine.
+        may_change_address = view.has_external_dhcp and not endpoint.interface.port_security
+        needs_addresses = view.has_local_endpoints and not may_change_address
         table = items.get(
             end, _endpoint_table, end, endpoint, is_local, ofport, direct_ofport, tag, needs_addresses, shared
         )

@@ -199,6 +199,10 @@ def _missing_address_verdict(
             else:
                 problem = f"$vm uses the wrong address {wrong} instead of {address}"
             remedy = _address_remedy(expected, address)
+            if expected.topology and expected.topology.networks[expected.interface.network].external_dhcp:
+                remedy += (
+                    f" If it uses DHCP, reserve that address in the server, or write {wrong} in the file."
+                )
             if expected.topology is not None and wrong not in former_addresses:
                 remedy = f"{remedy} {describe_assignment(expected.topology, expected.name, wrong)}".rstrip()
             return Verdict(
