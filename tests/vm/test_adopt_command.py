@@ -146,8 +146,9 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
         guest.run(f"(echo | nc {GATEWAY} 9 &)")
         with accept(server) as connection:
             assert connection.getpeername()[0] == address
-    for command in (f"trace late {OUTSIDE}", "trace host late", "ping host late"):
+    for command in (f"trace late {OUTSIDE}", "trace host late", "trace late host", "ping host late"):
         stack.cli(*command.split())
+    assert "access.opened" not in stack.cli("events")
 
     text = (host.directory / "adopted.yaml").read_text()
     stack.apply_text(text.replace("  edge:\n", "  edge:\n    forwards: {port: 7007, to: 'default/late:7'}\n"))
@@ -220,3 +221,54 @@ def test_a_host_that_forwards_ports_itself_keeps_the_nat_of_libvirt(host, stack)
         stack.cli("up")
         until(lambda: host.master(host.tap("web", MACS["web"])) == "virbr0", "the VM is back")
         assert_echoes(connection, "returned")
+
+
+def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
+    start_default(host)
+
+    def notes():
+        return " ".join(stack.get("/vms:adoption?name=default")["checks"])
+
+    rule = "{ chain c { type filter hook prerouting priority 0; iifname vnet0 drop; }; }"
+    for command, undo, expected in (
+        ("ip rule add iif virbr0 prohibit", "ip rule delete iif virbr0", "routing rules"),
+        (f"nft 'table inet own {rule}'", "nft delete table inet own", "firewall rules in inet own c"),
+        (f"nft 'table bridge own {rule}'", "nft delete table bridge own", "such rules in bridge own c"),
+        ("iptables -I LIBVIRT_FWO -i virbr0 -j DROP", "iptables -D LIBVIRT_FWO 1", "ip filter LIBVIRT_FWO"),
+    ):
+        host.run("sh", "-ec", command)
+        assert expected in notes()
+        host.run("sh", "-ec", undo)
+    assert "rules" not in notes()
+    block = ("FORWARD", "-s", ADDRESSES["web"], "-d", OUTSIDE, "-j", "DROP")
+    host.run("iptables", "-I", *block)
+    adopt(host, "default")
+    guest = boot(host, "web", f"{ADDRESSES['web']}/24,{GATEWAY}")
+    until(lambda: not host.master(host.tap("web", MACS["web"])), "the VM has joined")
+    reaches(guest, HOST)
+    assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
+    host.run("iptables", "-D", *block)
+    reaches(guest, OUTSIDE)
+
+
+def test_the_former_address_of_a_bridged_vm_can_go_to_another_machine(host, stack):
+    bridge = "ip link add br0 up type bridge; ip link set eth0 master br0"
+    host.run("sh", "-ec", f"{LAN} {bridge}; ip address add {HOST}/24 dev br0")
+    web = boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    db = boot(host, "db", "192.0.2.22/24", "bridge", "br0")
+    assert adopt(host, "br0").count(" answers") == 2
+    web.run("ip address flush eth0; ip address add 192.0.2.23/24 dev eth0")
+    host.run("ip", "-n", "lan", "address", "add", "192.0.2.21/24", "dev", "eth0")
+    reaches(db, "192.0.2.21", "192.0.2.23")
+    until(lambda: "write 192.0.2.23 in the file" in stack.call("status").stdout, "status has the remedy")
+
+
+def test_a_bridge_that_borrows_the_mac_address_of_a_vms_port_gets_a_remedy(host, stack):
+    host.run("sh", "-ec", f"ip link add br0 up type bridge; ip address add {HOST}/24 dev br0")
+    guest = boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    start_pings(guest, HOST)
+    notes = "\n".join(stack.get("/vms:adoption?name=br0")["checks"])
+    host.run("sh", "-ec", re.search("first run: (.*)", notes)[1])
+    adopt(host, "br0")
+    stack.cli("destroy", "br0", "--yes")
+    assert_short_pauses(guest, HOST)

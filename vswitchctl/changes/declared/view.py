@@ -80,6 +80,12 @@ def _compare(
     return declared, summary
 
 
+def only_adopts(new: Stored) -> bool:
+    """Check whether a new topology adopts VMs without making them reachable through NAT."""
+    publishes = any(router.forwards or router.floating for router in new.topology.routers.values())
+    return not publishes and _is_handover(None, new)
+
+
 def _is_handover(old: Stored | None, new: Stored | None) -> bool:
     """Check whether a new topology only adopts VMs, or a destroyed one only gives them back."""
     stored = old or new

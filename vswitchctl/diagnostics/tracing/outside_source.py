@@ -66,6 +66,8 @@ def trace_any_source(request: TraceRequest, trace: Trace, read: Callable[[], Int
         if request.source == OUTSIDE:
             return _trace_from_outside(request, trace, read())
         request = _aim_at_outside(request, read())
+    if request.to == "host" and not named_nodes(read(), "host"):
+        request = _aim_at_host(request, read(), host)
     address = address_of(request.source)
     try:
         return _trace_from_name(request, trace, read, host)
@@ -98,6 +100,17 @@ def _aim_at_outside(request: TraceRequest, intent: Intent) -> TraceRequest:
     with suppress(NotFound):  # The source need not be an endpoint.
         sender = _find_target(intent, request.source)
     return request.model_copy(update={"to": choose_outside_address(request, request.source, sender)})
+
+
+def _aim_at_host(request: TraceRequest, intent: Intent, host: str) -> TraceRequest:
+    """Aim at the host's address on a Linux bridge in the sender's network, if it has one."""
+    with suppress(NotFound):  # The source need not be an endpoint.
+        sender = _find_target(intent, request.source)
+        bridge = _find_host_bridge(sender, host) if sender else None
+        if bridge is not None:
+            _, address = bridge
+            return request.model_copy(update={"to": address})
+    return request
 
 
 def _trace_from_outside(request: TraceRequest, trace: Trace, intent: Intent) -> Traced:
@@ -189,6 +202,17 @@ def _trace_from_host(
 
 def _through_linux_bridge(request: TraceRequest, target: Sender, host: str) -> TraceRequest | None:
     """Return the request for a packet from the host's address on a Linux bridge in the target's network."""
+    bridge = _find_host_bridge(target, host)
+    if bridge is None:
+        return None
+    name, address = bridge
+    source = address_of(request.source) or address
+    packet = ",".join(filter(None, [request.packet, f"ip_src={source}"]))
+    return request.model_copy(update={"source": f"{target.topology.name}/{name}", "packet": packet})
+
+
+def _find_host_bridge(target: Sender, host: str) -> tuple[str, str] | None:
+    """Return the node of a Linux bridge in the target's network, and the host's address on it."""
     topology = target.topology
     for name, node in topology.nodes.items():
         if type(node) is not LinuxBridge or not node.external or node.network != target.network:
@@ -197,9 +221,7 @@ def _through_linux_bridge(request: TraceRequest, target: Sender, host: str) -> T
             continue
         device = read_host_network().interface(node.device or name)
         if device is not None and device.addresses:
-            source = address_of(request.source) or device.addresses[0].ip
-            packet = ",".join(filter(None, [request.packet, f"ip_src={source}"]))
-            return request.model_copy(update={"source": f"{topology.name}/{name}", "packet": packet})
+            return name, str(device.addresses[0].ip)
     return None
 
 

@@ -16,8 +16,8 @@ import {
   type TextFile,
 } from "./files";
 
-/** The number of seconds to wait for the hosts. It is shorter than every confirmation timer. */
-const APPLY_TIMEOUT = 30;
+/** The seconds to wait for the hosts: more than STP's default 30, and less than every confirmation timer. */
+const APPLY_TIMEOUT = 35;
 const MAX_LISTED_ERRORS = 10;
 
 export interface Proposal {
