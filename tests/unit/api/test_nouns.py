@@ -54,7 +54,7 @@ def test_nouns_say_what_is_declared_and_where(api: Served) -> None:
         "endpoints": 2,
         "routers": ["r"],
         "dhcp": "",
-        "transit": False,
+        "implied": False,
         "status": "in-sync",
         "reason": "",
     }

@@ -47,7 +47,7 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
             endpoints=len(ends_by_network[name]),
             routers=tuple(router for router, spec in topology.routers.items() if name in spec.networks),
             dhcp=domain_of(name, network) if network.dhcp is not None else "",
-            transit=name in transits,
+            implied=name in transits,
             status=status,
             reason=reason,
         )

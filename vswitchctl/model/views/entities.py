@@ -50,7 +50,7 @@ class NetworkView(DeclaredView):
             "The DNS domain of the network's DHCP and DNS service. Empty if the network has no such service."
         ),
     )
-    transit: bool = Field(
+    implied: bool = Field(
         False, description="True if it only joins a router with `through_host` to its host."
     )
     status: Status

@@ -39,10 +39,10 @@ const interfaceCountColumn: Column<{ interfaces: string[] }> = {
 function NetworkButtons({
   topology,
   name,
-  transit,
+  implied,
   hasLabels,
 }: Schemas["NetworkView"] & { hasLabels?: boolean }) {
-  if (transit) return null;
+  if (implied) return null;
   return (
     <EntryButtons
       noun={`network ${name}`}
@@ -177,7 +177,7 @@ const TABS = {
   Networks: () => (
     <Table
       label="Networks"
-      rows={networks.data.value?.filter((network) => !network.transit).toSorted(byName)}
+      rows={networks.data.value?.filter((network) => !network.implied).toSorted(byName)}
       columns={NETWORK_COLUMNS}
       rowKey={idOf}
       empty="No topology declares a network."

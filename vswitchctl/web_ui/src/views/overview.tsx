@@ -63,7 +63,7 @@ function Totals() {
       title: "Networks",
       href: "#networks",
       icon: Network,
-      objects: networks.data.value?.filter(({ transit }) => !transit),
+      objects: networks.data.value?.filter(({ implied }) => !implied),
     },
     { title: "Routers", href: "#routers", icon: Router, objects: routers.data.value },
     { title: "ACLs", href: "#acls", icon: Shield, objects: acls.data.value },
