@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 import typer
 
 from vswitchctl.cli import init_files
-from vswitchctl.cli.adoption_hints import adoption_hints, guessed_hints
 from vswitchctl.cli.common import context
+from vswitchctl.cli.common.adoption_hints import adoption_hints, guessed_hints
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
 from vswitchctl.errors import Unreachable, VswitchctlError

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from vswitchctl.cli.adoption_hints import adoption_hints
 from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common.adoption_hints import adoption_hints
 from vswitchctl.cli.common.context import AllWarningsOption, JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_lines, status_text
 from vswitchctl.cli.common.topology_argument import FILE_SUFFIXES, is_file, topology_name
