@@ -50,7 +50,7 @@ VISIBLE: Final[dict[type, str]] = {
     ),
     entities.DeclaredView: "topology name entity source description",
     entities.GroupView: "tenant members addresses",
-    entities.NetworkView: "tenant tag subnets gateway mtu endpoints dhcp transit status",
+    entities.NetworkView: "tenant tag subnets gateway mtu endpoints dhcp implied status",
     entities.QosView: "profile",
     entities.RouterView: "tenant routes nat through_host status",
     flows.FlowView: (
