@@ -144,7 +144,13 @@ def test_the_holder_of_a_virtual_mac_on_another_host_is_unknown(site):
     assert view["forth"]["verdict"] == "unknown"
 
 
-@pytest.mark.parametrize("name", ["rack", "outside"])
+def test_outside_means_the_internet_even_if_a_network_has_that_name(site):
+    with real_connection(site, "router", FLOATING, 80, "public", 80):
+        view = trace(site, "outside", FLOATING, "--tcp", "80")
+    assert view["forth"]["reached"] == ["public:eth0"]
+
+
+@pytest.mark.parametrize("name", ["rack", "db"])
 def test_a_lan_or_a_network_as_the_source_leads_to_its_uplinks(site, name):
     error = site.on("hv1", "vswitchctl", "trace", name, FLOATING).stderr
     assert all(uplink in error for uplink in UPLINKS), error
