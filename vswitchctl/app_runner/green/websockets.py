@@ -58,6 +58,9 @@ class WebSocket:
                     return message.decode() if isinstance(part, TextMessage) else message
         except ConnectionError:
             self._disconnect()
+        except OSError:
+            if not self.websocket_closed:  # gevent cancels the read when a sender shuts the socket down.
+                raise
         return None
 
     def close(self, close_data: tuple[int, str | None] = (CloseReason.NORMAL_CLOSURE, None)) -> None:
