@@ -58,7 +58,8 @@ def test_the_outside_reaches_whoever_holds_the_address(stack: Stack, tmp_path: P
                 with holding(holder, VIRTUAL, silent=is_silent):
                     until(lambda: checked_health(stack) == "ok", "the holder passes the check")
                     check_holder(stack, holder)
-        assert "nat-to-virtual-ip" in [one["kind"] for one in stack.json("verify")["assumptions"]]
+            # Without its server, the spare target would soon leave the forward.
+            assert "nat-to-virtual-ip" in [one["kind"] for one in stack.json("verify")["assumptions"]]
         assert {entry["inside"] for entry in stack.json("show", "nat")} >= {VIRTUAL, f"{VIRTUAL}:80"}
         stack.cli("destroy", "pair", "--yes")
 

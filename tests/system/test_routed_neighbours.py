@@ -236,7 +236,8 @@ def test_a_scan_causes_few_requests_and_disturbs_no_other_machine(site: Stack, p
             scanner.sendto(b"", (prefix.format(100 + number // 250, 1 + number % 250), 9))
             time.sleep(0.0005)
             if number == 1000:
-                assert reaches("blue1", NAS[0]), "another tenant resolves its own neighbour"
+                is_resolved = reaches("blue1", NAS[0], interval=scaled(0.2))
+                assert is_resolved, "another tenant resolves its own neighbour"
                 assert reaches("web1", known)
         requests = [frame for frame in received(listener) if frame[0] & 1]
         seconds = int(time.monotonic() - start) + 1
