@@ -228,7 +228,8 @@ def test_another_mac_address_is_followed(site: Stack) -> None:
 @pytest.mark.parametrize("prefix", ["10.2.{}.{}", "fd00:2::{}:{}"], ids=["IPv4", "IPv6"])
 def test_a_scan_causes_few_requests_and_disturbs_no_other_machine(site: Stack, prefix: str) -> None:
     known = NAS[":" in prefix]
-    assert reaches("web1", known)
+    for address in NAS:  # A scan uses up the tenant's requests for a moment, also in the other IP version.
+        assert reaches("web1", address)
     family = socket.AF_INET6 if ":" in prefix else socket.AF_INET
     with packet_socket("nas", "eth0") as listener, socket_in("web1", family, socket.SOCK_DGRAM) as scanner:
         start = time.monotonic()
