@@ -15,20 +15,28 @@ from functools import cache
 from openflow_apps.qos import packet_in_shares, storm_control
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import Action, set_field, set_queue
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.encode import Match, Template, Var
+from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.fields import (
+    ETH_SRC,
     ETH_TYPE,
+    ETH_TYPE_ARP,
     ETH_TYPE_IPV4,
     ETH_TYPE_IPV6,
+    ICMPV6_NA,
+    ICMPV6_NS,
+    ICMPV6_TYPE,
     IN_PORT,
     IP_DSCP,
+    IP_PROTO,
+    PROTO_ICMPV6,
 )
-from vswitchctl.pipeline.registers import OUT_PORT
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import (
     NEXT,
     PUNT,
@@ -44,9 +52,11 @@ from vswitchctl.runtime.memo import function_cache
 
 # The flow priorities in the QoS tables.
 # - `FLOOD_TO_SENDER` is for the copy of a flooded frame that would return to its sender.
+# - `FROM_GATEWAY` is for the ARP and ND messages of a gateway.
 # - `MARKED` is for packets that get a DSCP value.
 # - `LIMITED` is for rate-limited packets.
 FLOOD_TO_SENDER = 110
+FROM_GATEWAY = 105
 MARKED = 110
 LIMITED = 100
 DEFAULT = 0
@@ -64,6 +74,12 @@ _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
 # Drop the sender's own copy of a flooded frame before it counts against the inbound rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
+_ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
+_NEIGHBOUR_MESSAGES: tuple[Match, ...] = (
+    {ETH_TYPE: ETH_TYPE_ARP},
+    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS},
+    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA},
+)
 
 
 @cache
@@ -186,6 +202,11 @@ class Qos(BuiltFromParts):
         limits = [port.limits for port in limited]
         yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits), _default_flows)
         yield Parts(limited, _port_part)
+        if any(limit is not None and limit.limits_to for limit in limits):
+            for network in switch.networks:
+                if network.gateway is not None:
+                    arguments = (network.owner, network.tag, network.gateway)
+                    yield Part(("gateway", network.tag), arguments, _gateway_flows)
         yield from packet_in_shares.share_parts(switch)
 
     def meters(self, switch: Switch) -> Iterator[Meter]:
@@ -201,6 +222,16 @@ def _default_flows(flow_cookie: int, has_networks: bool, limits: list[PortLimits
         yield _FROM_DEFAULT(flow_cookie)
         yield _TO_DEFAULT(flow_cookie)
     yield from storm_control.default_flows(flow_cookie, limits)
+
+
+def _gateway_flows(owner: Owner, tag: int, gateway: int) -> Iterator[Flow]:
+    """Exempt a gateway's ARP and ND messages from the inbound limits.
+
+    An uplink may rewrite them, and a flood must then contain no meter (see `apart`).
+    """
+    for message in _NEIGHBOUR_MESSAGES:
+        match: Match = {NETWORK: tag, ETH_SRC: gateway, **message}
+        yield flow(QOS_TO, FROM_GATEWAY, match, goto=NEXT, cookie=cookie(owner))
 
 
 def _port_part(port: SwitchPort) -> Part:

@@ -107,6 +107,7 @@ class _Messages(NamedTuple):
     ethertype: int
     claims: tuple[tuple[Match, f.Field], ...]
     request: Match
+    reply: Match
     target: f.Field
     disarm: Action
 
@@ -116,6 +117,7 @@ _MESSAGES = {
         ethertype=f.ETH_TYPE_IPV4,
         claims=((_ARP, f.ARP_SPA),),
         request={**_ARP, f.ARP_OP: f.ARP_REQUEST},
+        reply={**_ARP, f.ARP_OP: f.ARP_REPLY},
         target=f.ARP_TPA,
         disarm=set_field(f.ARP_OP, f.ARP_REPLY),
     ),
@@ -123,6 +125,7 @@ _MESSAGES = {
         ethertype=f.ETH_TYPE_IPV6,
         claims=((_SOLICITATION, f.IPV6_SRC), (_ADVERTISEMENT, f.ND_TARGET)),
         request=_SOLICITATION,
+        reply=_ADVERTISEMENT,
         target=f.ND_TARGET,
         disarm=move(f.IPV6_SRC, f.ND_TARGET),
     ),
@@ -162,20 +165,24 @@ def _refusing_flows(network: OpenNetwork) -> Iterator[Flow]:
 
 
 def _notice_flows(network: OpenNetwork) -> Iterator[Flow]:
-    """Yield the flows that make a notice of each message to a gateway, and of each request for it."""
+    """Yield the flows that make a notice of each reply to a gateway, and of each request for it.
+
+    The notice of a request is rewritten, so its original must never be flooded (see `apart`). That rules out
+    the requests for other addresses.
+    """
     flow_cookie = cookie(network.owner)
-    # The original goes first, so the notice's meter cannot drop it. `apart` must not be used here.
+    # The original goes first, so the notice's meter cannot drop it.
     original = clone(load(ARP_LEARNED, 1), resubmit(GATEWAY))
     actions = [original, set_field(f.ETH_DST, NOTICE), resubmit(L2_LEARNING)]
     unseen: Match = {NETWORK: network.tag, ARP_LEARNED: 0}
     for subnet in network.subnets:
         messages = _MESSAGES[subnet.version]
-        request: Match = {**messages.request, messages.target: subnet.gateway, f.ETH_DST: _MULTICAST}
-        yield flow(GATEWAY, NOTIFYING, {**unseen, **request}, actions, cookie=flow_cookie)
+        request: Match = {**unseen, **messages.request, messages.target: subnet.gateway}
+        yield flow(GATEWAY, NOTIFYING, {**request, f.ETH_DST: _MULTICAST}, actions, cookie=flow_cookie)
+        yield flow(GATEWAY, NOTIFYING, {**request, f.ETH_DST: network.gateway}, actions, cookie=flow_cookie)
     for version in {subnet.version for subnet in network.subnets}:
-        for message, _ in _MESSAGES[version].claims:
-            match: Match = {**unseen, **message, f.ETH_DST: network.gateway}
-            yield flow(GATEWAY, NOTIFYING, match, actions, cookie=flow_cookie)
+        reply: Match = {**unseen, **_MESSAGES[version].reply, f.ETH_DST: network.gateway}
+        yield flow(GATEWAY, NOTIFYING, reply, actions, cookie=flow_cookie)
     # A notice is forwarded only if table l2_learning has accepted its sender.
     notice: Match = {NETWORK: network.tag, f.ETH_DST: NOTICE}
     yield flow(L2_LOOKUP, UNLEARNED_NOTICE, notice, cookie=flow_cookie)

@@ -268,11 +268,10 @@ def _flood_flows(
         # Mark the frame as flooded, so that a reject rule drops it without a reply.
         any_port_rejects = not flood_ports.rejecting.isdisjoint(ports)
         actions = [load(FLOODED_BIT, 1)] if any_port_rejects else []
-        # `network.apart` lists the ports behind which another bridge applies a rate limit.
-        limited = {port for port in ports if port in flood_ports.limited or port in network.apart}
-        # Those come last, because an uplink may rewrite ARP, and then no copy may be first (see `apart`).
-        for port in sorted(ports, key=limited.__contains__):
-            actions.append(_flood_action(port, flood_ports.next_tables.get(port, OUTPUT), port in limited))
+        for port in ports:
+            # `network.apart` lists the ports behind which another bridge applies a rate limit.
+            limited = port in flood_ports.limited or port in network.apart
+            actions.append(_flood_action(port, flood_ports.next_tables.get(port, OUTPUT), limited))
         if batch < len(starts) - 1:
             # Continue with the flow for the next batch.
             actions += [load(OUT_PORT, 0), load(FLOOD_PART, batch + 1), resubmit(table)]

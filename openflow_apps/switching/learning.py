@@ -26,7 +26,7 @@ from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 # The flow priorities in table l2_learning, which checks a frame's source MAC address.
-# - `INVALID` is for multicast addresses.
+# - `INVALID` is for multicast addresses, and for a gateway's address that a guest or a LAN has forged.
 # - `DUPLICATE` is for an endpoint's address that arrives on the wrong port.
 # - `KNOWN` is for addresses that the topology declares.
 # - `UNKNOWN` is for addresses that the switch must learn.
@@ -44,6 +44,9 @@ The value is 2, because Open vSwitch counts both the old and the new flow when i
 """
 
 _GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
+_FORGED_GATEWAY = Template(
+    L2_LEARNING, INVALID, {NETWORK: Var("network"), IN_PORT: Var("port"), ETH_SRC: Var("mac")}
+)
 _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=NEXT)
 _LEARN_SOURCE = learn(
     L2_LEARNED,
@@ -115,6 +118,7 @@ class Learning(BuiltFromParts):
         }
         for ofport, port in learning_ports.items():
             yield Part(ofport, (port, ageing), _port_flows)
+        yield from _forged_gateway_parts(switch)
         learning_tags = {network.tag for network in switch.networks if network.learns}
         if not learning_tags:
             return
@@ -130,6 +134,24 @@ class Learning(BuiltFromParts):
         for entry in macs:
             if (entry.ofport, entry.tag) in fixed_endpoints:
                 yield Part(("duplicate", entry.tag, entry.mac), (entry, ageing[entry.tag]), _duplicate_flows)
+
+
+def _forged_gateway_parts(switch: Switch) -> Iterator[Part]:
+    """Keep a gateway's MAC address from the endpoints without port security and the uplinks with a limit.
+
+    Its ARP and ND messages pass no inbound limit, and must not have passed an outbound one (see `apart`).
+    """
+    gateways = {network.tag: network.gateway for network in switch.networks}
+    for port in switch.ports:
+        if port.security is None and (port.endpoint or port.limits is not None):
+            for member in port.memberships:
+                if gateway := gateways.get(member.tag):
+                    arguments = (port.owner, member.tag, port.ofport, gateway)
+                    yield Part(("forged", member.tag, port.ofport), arguments, _forged_gateway_flows)
+
+
+def _forged_gateway_flows(owner: Owner, tag: int, port: int, gateway: int) -> Iterator[Flow]:
+    yield _FORGED_GATEWAY(cookie(owner), network=tag, port=port, mac=gateway)
 
 
 def _endpoints_without_learning(switch: Switch) -> set[tuple[int, int]]:

@@ -493,9 +493,9 @@ def apart(*actions: Action) -> Action:
     This matters for flooding. Without the copy, a frame that exceeds one port's rate limit would also be lost
     for all remaining ports.
 
-    Do not use it for a packet whose ARP, ND or ICMP header changes. On the kernel datapath, ovs-vswitchd 3.1
-    executes those itself, and hangs if the first output after a meter is inside a copy
-    (dpif_execute_helper_cb in lib/dpif.c).
+    A packet must not meet both this action and a meter if any copy of it gets another ARP, ND or ICMP header.
+    On the kernel datapath, ovs-vswitchd executes all its actions itself. Before 3.3.6 and 3.5.2, it hangs if
+    the first output after a meter is inside a later copy (dpif_execute_helper_cb in lib/dpif.c).
     """
     return clone(Action("output", _FORCE_CLONE), *actions)
 
