@@ -9,12 +9,12 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, Protocol
 
 from vswitchctl.diagnostics.flows.packet_fields import parse_headers
+from vswitchctl.diagnostics.inventory.host_bridges import list_host_bridges
 from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
 from vswitchctl.diagnostics.tracing.exit_host import find_way_from_host
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.outside_name import choose_outside_address, list_entrances
 from vswitchctl.diagnostics.tracing.packet import address_of
-from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.document.placement import is_here, placement
@@ -213,15 +213,9 @@ def _through_linux_bridge(request: TraceRequest, target: Sender, host: str) -> T
 
 def _find_host_bridge(target: Sender, host: str) -> tuple[str, str] | None:
     """Return the node of a Linux bridge in the target's network, and the host's address on it."""
-    topology = target.topology
-    for name, node in topology.nodes.items():
-        if type(node) is not LinuxBridge or not node.external or node.network != target.network:
-            continue
-        if not is_here(placement(topology).get(name, ""), host, target.stored.home):
-            continue
-        device = read_host_network().interface(node.device or name)
-        if device is not None and device.addresses:
-            return name, str(device.addresses[0].ip)
+    for bridge in list_host_bridges(target.stored, host):
+        if bridge.network == target.network:
+            return bridge.node, str(bridge.device.addresses[0].ip)
     return None
 
 

@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from vswitchctl.model.derived import derived
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.topology import Interface, LinuxBridge, Topology
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 
 def find_external_bridge(topology: Topology, network: str) -> str:
     """Return the device of a network's first external Linux bridge, or '' if it has none."""
-    return _external_bridges(topology).get(network, "")
+    bridges = _linux_bridges(topology)
+    for name in external_bridges(bridges, network):
+        return bridges[name].device or name
+    return ""
 
 
 def find_former_bridge(topology: Topology, nic: Interface) -> str:
@@ -22,9 +27,6 @@ def find_former_bridge(topology: Topology, nic: Interface) -> str:
 
 
 @derived("nodes")
-def _external_bridges(topology: Topology) -> Mapping[str, str]:
-    bridges: dict[str, str] = {}
-    for name, node in topology.nodes.items():
-        if type(node) is LinuxBridge and node.external:
-            bridges.setdefault(node.network, node.device or name)
-    return bridges
+def _linux_bridges(topology: Topology) -> Mapping[str, LinuxBridge]:
+    nodes = index_nodes(topology).infrastructure
+    return {name: node for name, node in nodes.items() if type(node) is LinuxBridge}

@@ -1,0 +1,46 @@
+"""Find the host's addresses on the external Linux bridges of a topology, for pings and traces."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from vswitchctl.drivers.netlink.host_network import read_host_network
+from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.state.host_network import HostInterface
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import HostPort, Interface, LinuxBridge
+
+HOST: Final = "host"
+
+
+class HostBridge(NamedTuple):
+    node: str
+    network: str
+    device: HostInterface
+
+
+def list_host_bridges(stored: Stored, host: str) -> Iterator[HostBridge]:
+    """Yield the external Linux bridges on which this host has an address."""
+    for name, node in local_part(stored.topology, host, stored.home).nodes.items():
+        if type(node) is LinuxBridge and node.external:
+            device = read_host_network().interface(node.device or name)
+            if device is not None and device.addresses:
+                yield HostBridge(name, node.network, device)
+
+
+def with_host_node(stored: Stored, host: str) -> Stored:
+    """Add those bridges to a topology as the host port `host`, unless it has a node of that name."""
+    topology = stored.topology
+    interfaces = {}
+    tenant = ""
+    for _, network, device in list_host_bridges(stored, host):
+        interfaces[device.name] = Interface(network=network, ip=tuple(map(str, device.addresses)))
+        tenant = topology.networks[network].tenant
+    if not interfaces or HOST in topology.nodes:
+        return stored
+    port = HostPort(
+        kind="host-port", tenant=tenant, host=host if topology.hosts else None, interfaces=interfaces
+    )
+    return replace(stored, topology=topology.model_copy(update={"nodes": {**topology.nodes, HOST: port}}))
