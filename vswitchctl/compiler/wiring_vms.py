@@ -337,12 +337,15 @@ def _nic_remark(builder: WiringBuilder, end: str, vif: Vif, lost_warning: str) -
     if unprotected:
         return Remark("failed", f"{unprotected}; {BYPASS_REMEDY}")
     if vif.status != "in-sync":
-        return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost_warning)))
+        if lost_warning and not vif.device:
+            return Remark(vif.status, join_sentences((vif.reason, lost_warning)))
+        return Remark(vif.status, vif.reason, code=vif.code)
     mtu_problem = describe_mtu_problem(builder.topology, end, vif.xml_mtu, builder.mtus)
     mtu_warning = mtu_problem.text if mtu_problem else ""
     protection_warning = f"{lost_warning} ({NEXT_START_WARNING})" if lost_warning else ""
     reason = join_sentences((vif.reason, mtu_warning, protection_warning))
-    return Remark("in-sync", reason) if reason else None
+    only_warning = None if vif.reason or lost_warning else mtu_problem
+    return Remark("in-sync", reason, warning=only_warning) if reason else None
 
 
 def _plug_into_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:

@@ -135,7 +135,7 @@ def test_one_that_is_not_there_is_a_remark_alone() -> None:
     assert wiring.netlink == NetlinkState()
     assert wiring.ovs.ports == {}
     remark = Remark("pending", "there is no domain 'db' yet")
-    assert wiring.remarks == {LINK: remark, NIC: remark}
+    assert wiring.remarks == {LINK: remark, NIC: Remark("pending", remark.reason, code="no-domain")}
 
 
 def interface_with(**changes: Any) -> Topology:

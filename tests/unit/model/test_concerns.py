@@ -40,7 +40,7 @@ def test_the_problem_of_a_nic_is_read_as_all_releases_store_it():
     problem = "no address is left in subnet 10.1.0.0/29 of network 'web'; add a subnet"
     nic = JoinedNic("hv1", "shop", "web", "", "uuid", "vm1", "52:54:00:00:00:01", problem, "", 0, 0, 1)
     assert nic.lacks_address
-    assert NicRefusal.of(nic, problem).remedy == "add a subnet"
+    assert NicRefusal.of(nic, *nic.stored_problem).remedy == "add a subnet"
 
 
 def foreign_port(bridge):

@@ -19,7 +19,7 @@ from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Action, Change
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored, nodes_at
-from vswitchctl.model.state.resources import DesiredState, Facts, Owner, parse_owner, whole_topology
+from vswitchctl.model.state.resources import DesiredState, Facts, Owner, Remark, parse_owner, whole_topology
 from vswitchctl.model.topology import link_name
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.flows import FlowView
@@ -74,6 +74,15 @@ class Statuses:
             own_state = Status.IN_SYNC, ""
         remote_state = self._remote_states.get(owner)
         return own_state if remote_state is None else worst_state((own_state, remote_state))
+
+    def remark(self, owner: Owner) -> Remark | None:
+        """Return the remark that gives an object its state, if there is one."""
+        outcome = self._last_pass.outcomes.get(owner.topology)
+        if outcome is None or owner in outcome.failures or owner in outcome.pending:
+            return None
+        remark = outcome.remarks.get(owner)
+        status, _ = self.of(owner)
+        return remark if remark is not None and remark.status == status else None
 
     def _is_local(self, owner: Owner) -> bool:
         local_entities = self._local_entities.get(owner.topology)

@@ -17,7 +17,7 @@ from vswitchctl.model.state.joined_nics import (
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
 from vswitchctl.runtime.memo import function_cache
-from vswitchctl.topology.joined_nics import OTHER_TENANT_MESSAGE
+from vswitchctl.topology.joined_nics import OTHER_TENANT
 
 
 def needs_definition(wanted: ManagedLibvirtNetwork, uri: str, domains: ObservedDomains) -> bool:
@@ -112,7 +112,7 @@ def joining_nics(
             tenant = documents[owner.topology].networks[Section.NETWORKS.name_of(owner.entity)].tenant
             users = declared.mac_users[nic.mac]
             if any(user.topology != owner.topology and user.tenant != tenant for user in users):
-                problem = OTHER_TENANT_MESSAGE
+                problem = "; ".join(OTHER_TENANT)
         yield _joining_nic(owner, nic.portgroup, domain.uuid, domain.name, nic.mac, problem)
 
 

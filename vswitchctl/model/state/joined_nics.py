@@ -57,9 +57,7 @@ class NicRefusal(NamedTuple):
     code: str = "refused"
 
     @classmethod
-    def of(cls, nic: JoinedNic, problem: str) -> NicRefusal:
-        """Describe a problem in the form in which all releases store it, which is 'REASON; REMEDY'."""
-        reason, _, remedy = problem.partition("; ")
+    def of(cls, nic: JoinedNic, reason: str, remedy: str) -> NicRefusal:
         code = "no-address" if nic.lacks_address else "refused"
         return cls(nic.mac, f"NIC {nic.mac} is not in network '{nic.network}': {reason}", remedy, code)
 
@@ -93,6 +91,12 @@ class JoinedNic(NamedTuple):
     since: int
     exact_name: str = ""
     name_rank: int = 0
+
+    @property
+    def stored_problem(self) -> tuple[str, str] | None:
+        """Read the column `problem`, in which all releases store 'REASON; REMEDY'."""
+        reason, _, remedy = self.problem.partition("; ")
+        return (reason, remedy) if self.problem else None
 
     @property
     def lacks_address(self) -> bool:

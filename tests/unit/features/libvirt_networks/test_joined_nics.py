@@ -109,6 +109,11 @@ def test_what_is_refused() -> None:
     assert refusal(problem="no address is left") == "no address is left"
 
 
+def test_a_name_with_a_semicolon_stays_in_the_reason() -> None:
+    refused = with_joined_nics(site(), (member(portgroup="a; b"),)).refused_nics["nodes/vm1"]
+    assert refused.reason.endswith("the network has no port group 'a; b'")
+
+
 def test_the_first_of_two_hosts_counts_and_numbers_stay_apart() -> None:
     later, second = (
         member(host="hv2", since=2),
