@@ -40,6 +40,11 @@ class Outcome:
     lacks_only_settings: bool = False
     """True if the devices and flows are verified, but a host setting is not applied."""
 
+    @property
+    def is_awaited(self) -> bool:
+        """Check whether everything that is pending ends by itself."""
+        return all(owner in self.remarks and self.remarks[owner].is_awaited for owner in self.pending)
+
 
 def parts(outcomes: Mapping[str, Outcome]) -> tuple[frozenset[str], Mapping[str, str]]:
     """Return which topologies may still exist on this host, and which could not be deleted.

@@ -164,7 +164,8 @@ def _sync_problems(parts: Iterable[PartView], faulty_entities: Set[_HostEntity])
     """
     parts_by_failure: dict[_SyncFailure, list[PartView]] = defaultdict(list)
     for part in parts:
-        if part.status is not Status.IN_SYNC and not _is_explained(part, faulty_entities):
+        is_well = part.status is Status.IN_SYNC or part.is_awaited
+        if not is_well and not _is_explained(part, faulty_entities):
             # If a host's status is out of date, report one problem for all its topologies.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_failure[_SyncFailure(topology, part.status, part.reason)].append(part)

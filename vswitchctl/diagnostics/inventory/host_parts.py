@@ -67,6 +67,7 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
             generation=view.applied,
             status=view.status,
             reason=view.reason,
+            is_awaited=outcome is not None and view.status is Status.PENDING and outcome.is_awaited,
             entities=tuple(entities),
             gateways=tuple(network for topology, network in gateways if topology == name),
         )

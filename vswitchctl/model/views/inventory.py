@@ -52,6 +52,9 @@ class PartView(OnHost):
     )
     status: Status
     reason: str = ""
+    is_awaited: bool = Field(
+        False, description="True if the host only waits for something normal, such as the spanning tree."
+    )
     entities: tuple[EntityStatus, ...] = Field(
         (), description="The topology objects that are not in sync on the host."
     )
