@@ -6,19 +6,22 @@ A rule can select a VM through a set, a mark or a device pattern, so its conditi
 from __future__ import annotations
 
 import re
+import subprocess
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.distribution import locate_program
 from vswitchctl.drivers.firewall_chains import Chain
-from vswitchctl.drivers.host_nat import read_iptables
-from vswitchctl.drivers.through_host.table import list_ruleset
+from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
+from vswitchctl.errors import ApplyError
 
 _LOCAL_HOOKS: Final = ("input", "output")
 _LINK_FAMILIES: Final = ("bridge", "netdev")
 
+_LIBVIRT_CHAIN: Final = r"LIBVIRT_(FW[IOX]|PRT)|libvirt-\S+"
 _TRANSIT_LINE: Final = re.compile(r"(?:-A |:)(PREROUTING|FORWARD|POSTROUTING|LIBVIRT_FW[IOX]) ")
 _HARMLESS_LINE: Final = re.compile(
-    r"^:\S+ (ACCEPT|-) | -j (ACCEPT|LIBVIRT_\w+|libvirt-\S+)$|^-A LIBVIRT_\w+ -[io] \S+ -j REJECT"
+    rf"^:\S+ (ACCEPT|-) | -j (ACCEPT|{_LIBVIRT_CHAIN})$|^-A LIBVIRT_\w+ -[io] \S+ -j REJECT"
 )
 """A line of iptables-save that only accepts, or that libvirt has written."""
 
@@ -28,11 +31,16 @@ class TransitChains(NamedTuple):
 
     routed: list[str]
     bridged: list[str]
+    problem: str = ""
+    """Why the firewall cannot be read."""
 
 
 def find_transit_chains() -> TransitChains:
-    """Return the chains that do more than accept, except libvirt's and vswitchctl's. Raises ApplyError."""
-    chains = sorted({*_nftables_chains(), *_iptables_chains()})
+    """Return the chains that do more than accept, except libvirt's and vswitchctl's."""
+    try:
+        chains = sorted({*_nftables_chains(), *_iptables_chains()})
+    except (ApplyError, OSError, subprocess.SubprocessError) as error:
+        return TransitChains([], [], str(error))
     return TransitChains(
         routed=[str(chain) for chain in chains if chain.family in ("ip", "inet")],
         bridged=[str(chain) for chain in chains if chain.family in _LINK_FAMILIES],
@@ -47,7 +55,9 @@ def _nftables_chains() -> Iterator[Chain]:
             acting.add(Chain(rule["family"], rule["table"], rule["chain"]))
     for base in (entry["chain"] for entry in objects if "chain" in entry):
         chain = Chain(base["family"], base["table"], base["name"])
-        if "hook" not in base or chain.table.startswith(("vswitchctl", "libvirt")):
+        # libvirt has no chain before the routing, where people add their port forwards.
+        is_libvirts = chain.table.startswith("libvirt") and base.get("hook") != "prerouting"
+        if "hook" not in base or is_libvirts or chain.table.startswith("vswitchctl"):
             continue
         if base["hook"] in _LOCAL_HOOKS and chain.family not in _LINK_FAMILIES:
             continue
@@ -57,7 +67,7 @@ def _nftables_chains() -> Iterator[Chain]:
 
 def _is_harmless(statement: dict[str, Any]) -> bool:
     if "jump" in statement:
-        return str(statement["jump"]["target"]).lower().startswith("libvirt")
+        return re.fullmatch(_LIBVIRT_CHAIN, statement["jump"]["target"]) is not None
     if "xt" in statement:
         extension = statement["xt"] or {}
         return extension.get("type") == "match"
@@ -66,8 +76,11 @@ def _is_harmless(statement: dict[str, Any]) -> bool:
 
 def _iptables_chains() -> Iterator[Chain]:
     """Cover the legacy backend, which nft cannot see, and the rules that were added to libvirt's chains."""
+    program = locate_program("iptables-save")
+    if program is None:
+        return
     table = ""
-    for line in read_iptables().splitlines():
+    for line in subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines():
         if line.startswith("*"):
             table = line.removeprefix("*")
         transit = _TRANSIT_LINE.match(line)

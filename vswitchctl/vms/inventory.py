@@ -16,6 +16,7 @@ from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import read_hook_state
 from vswitchctl.drivers.netlink.fdb import read_learned_macs
 from vswitchctl.drivers.netlink.host_network import read_host_network
+from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
 from vswitchctl.intent.full_replica import Database
@@ -32,7 +33,6 @@ from vswitchctl.model.state.domains import (
     DomainInterface,
     LibvirtNetwork,
     ObservedDomains,
-    Vif,
     VifKey,
     VmFacts,
 )
@@ -45,7 +45,7 @@ from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.model.views.vms import AdoptableView, LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.topology.graph.mtu import describe_mtu_problem, network_mtus
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 from vswitchctl.vms.adoption.candidates import Candidate, choose_candidate, list_candidates
 from vswitchctl.vms.adoption.draft import Draft
@@ -123,7 +123,7 @@ class VmService:
             raise Unreachable("; ".join(snapshot.domains.silent.values()))
         candidate = choose_candidate(name, list(snapshot.networks()), snapshot.candidates())
         device = snapshot.netlink.addressed[candidate.bridge]
-        draft = Draft(candidate, device, read_host_network(), topologies)
+        draft = Draft(candidate, device, read_host_network(), find_transit_chains(), topologies)
         reported = {
             key.mac: list(map(strip_prefix_length, addresses.texts))
             for key, addresses in self.libvirt().addresses().items()
@@ -260,8 +260,6 @@ class _VmSnapshot:
             for network in libvirt_names(stored.declared):
                 self._topologies[network_bridge(name, network)] = name
         self._refused = _refused_nics(intent)
-        self._intent = intent
-        self._mtus: dict[str, Mapping[str, int]] = {}
 
     def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
         """Return the topology interface that declares a VM's NIC, or None.
@@ -306,7 +304,7 @@ class _VmSnapshot:
             yield VmView(domain=name, nics=tuple(nics))
 
     def _absent_nic(self, key: VifKey, states: Statuses) -> NicView:
-        return _declared_nic(NicView(mac=key.mac), self.declared[key], states, self.facts.vif(key))
+        return _declared_nic(NicView(mac=key.mac), self.declared[key], states)
 
     def _nic(
         self, domain: Domain, interface: DomainInterface, states: Statuses, addresses: Addresses | None
@@ -328,18 +326,7 @@ class _VmSnapshot:
         )
         if declared is None:
             return self._with_refusal(view, domain)
-        view = _declared_nic(view, declared, states, vif)
-        return self._with_warning(view, declared, vif.xml_mtu) if view.reason else view
-
-    def _with_warning(self, view: NicView, declared: _DeclaredInterface, xml_mtu: int | None) -> NicView:
-        """Add the warning about the MTU if that is the NIC's only remark. All other remarks are faults."""
-        topology = self._intent[declared.topology].topology
-        if declared.topology not in self._mtus:
-            self._mtus[declared.topology] = network_mtus(topology)
-        warning = describe_mtu_problem(topology, declared.end, xml_mtu, self._mtus[declared.topology])
-        if warning is None or view.reason != warning.text:
-            return view
-        return view.model_copy(update={"warning": warning})
+        return _declared_nic(view, declared, states)
 
     def _with_refusal(self, view: NicView, domain: Domain) -> NicView:
         """Return the view, marked as pending with the reason if the NIC's network has refused the NIC."""
@@ -422,17 +409,19 @@ def _bridge_kind(network: LibvirtNetwork) -> Literal["", "openvswitch", "linux-b
     return "openvswitch" if network.virtualport == "openvswitch" else "linux-bridge"
 
 
-def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses, vif: Vif) -> NicView:
+def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses) -> NicView:
     entity = Section.INTERFACES.id(declared.end)
-    status, reason = states.of(Owner(declared.topology, entity))
+    owner = Owner(declared.topology, entity)
+    status, reason = states.of(owner)
     fields: dict[str, object] = {
         "topology": declared.topology,
         "entity": entity,
         "network": declared.interface.network,
         "status": status,
         "reason": reason,
-        "code": vif.code if reason == vif.reason else "",
     }
+    if remark := states.remark(owner):
+        fields |= {"code": remark.code, "warning": remark.warning}
     if declared.interface.ip:
         fields |= {"addresses": declared.interface.ip, "addresses_from": "topology"}
     return view.model_copy(update=fields)

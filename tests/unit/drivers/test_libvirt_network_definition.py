@@ -37,12 +37,18 @@ def test_the_defaults_of_libvirt_are_made_explicit():
         "<portgroup name='a'><vlan/></portgroup>",
         "<ip address='10.0.0.1'/>",
         "<invention/>",
+        "<dns enable='no'/>",
         OPTION.format("dhcp-option=3"),
     ],
 )
 def test_a_setting_that_would_be_lost_is_refused_with_its_line(line):
     with pytest.raises(UserError, match=f"Line 4, {line}: "):
         parse_definition("lab", NETWORK.format(line))
+
+
+def test_the_mac_address_of_a_static_host_may_lack_leading_zeros():
+    text = NETWORK.format("").replace("<dhcp>", "<dhcp><host mac='52:54:0:AA:0:1' ip='172.16.0.2'/>")
+    assert parse_definition("lab", text).hosts[0].mac == "52:54:00:aa:00:01"
 
 
 def test_a_renewal_keeps_the_names_and_the_other_leases_of_libvirt(tmp_path, monkeypatch):

@@ -97,7 +97,7 @@ def parse_definition(name: str, text: str) -> Definition:
         has_nat_rules=bool(root.findall("forward[@dev]") or root.findall("forward/nat/address")),
         ranges=tuple(f"{node.get('start')}-{node.get('end')}" for node in ip.findall("dhcp/range")),
         hosts=tuple(
-            KnownHost(node.get("mac", "").lower(), node.get("name", ""), node.get("ip", ""))
+            KnownHost(_parse_mac(node.get("mac", "")), node.get("name", ""), node.get("ip", ""))
             for node in ip.findall("dhcp/host")
         ),
         records=tuple(records),
@@ -107,6 +107,11 @@ def parse_definition(name: str, text: str) -> Definition:
 
 def _ipv4_elements(root: ET.Element) -> list[ET.Element]:
     return [node for node in root.findall("ip") if ":" not in node.get("address", "")]
+
+
+def _parse_mac(text: str) -> str:
+    """Normalise the MAC address of a static host, which libvirt keeps as it was typed."""
+    return text and ":".join(byte.zfill(2) for byte in text.lower().split(":"))
 
 
 def _parse_address(node: ET.Element) -> IPv4Interface:
@@ -134,6 +139,9 @@ def _find_lost_settings(root: ET.Element) -> Iterator[tuple[ET.Element, str]]:
     for path, reason in _LOST_SETTINGS.items():
         for node in root.findall(path):
             yield node, reason
+    if root.find("ip/dhcp") is not None:
+        for node in root.findall("dns[@enable='no']"):
+            yield node, "the DHCP service would announce a DNS server that the VMs do not have now"
     for node in _ipv4_elements(root)[1:]:
         yield node, "the host can keep only one IPv4 address in the network"
     for node in root.findall(f"{_DNSMASQ}options/*"):

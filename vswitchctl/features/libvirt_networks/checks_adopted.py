@@ -1,4 +1,4 @@
-"""Validate the networks that take the VMs of an existing libvirt network."""
+"""Validate the networks that take the VMs of an existing libvirt network or Linux bridge."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def check_adopted(subject: Subject) -> Iterator[Issue]:
 
 def _find_mistakes(subject: Subject, name: str, adopted: Adopted) -> Iterator[tuple[str, str]]:
     network = subject.topology.networks[name]
-    if network.libvirt is None:
+    if network.libvirt is None and adopted.ip is not None:
         yield "the network does not say which libvirt network it adopts", "add 'libvirt: NAME'"
-    if len(subject.topology.hosts) > 1:
+    if network.libvirt is not None and len(subject.topology.hosts) > 1:
         yield "an adopted libvirt network exists on one host only", "give it a topology of its own"
     if not subject.lacks("nodes") and not find_external_bridge(subject.topology, name):
         yield (
-            "the network lacks libvirt's bridge, through which the VMs reach the host",
+            "the network lacks the Linux bridge through which the VMs reach the host",
             f"add a node such as: virbr0: {{kind: linux-bridge, external: true, network: {name}, "
             "bridge: BRIDGE}",
         )

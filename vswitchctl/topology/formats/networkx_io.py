@@ -96,13 +96,12 @@ def dump_yaml(topology: Topology) -> str:
 
     Loading the YAML reproduces the topology.
     """
+    return as_yaml(with_lan_links(topology, plain(topology)))
+
+
+def as_yaml(data: dict[str, Any]) -> str:
     return yaml.dump(
-        with_lan_links(topology, plain(topology)),
-        Dumper=_Dumper,
-        sort_keys=False,
-        allow_unicode=True,
-        width=100,
-        default_flow_style=None,
+        data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=100, default_flow_style=None
     )
 
 

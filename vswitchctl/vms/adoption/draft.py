@@ -7,17 +7,16 @@ from ipaddress import IPv4Network, ip_address
 from itertools import chain, count
 from typing import Any, Final
 
-import yaml
-
 from vswitchctl.drivers.host_firewall import filters_bridges
-from vswitchctl.drivers.transit_rules import find_transit_chains
-from vswitchctl.errors import ApplyError, UserError
+from vswitchctl.drivers.transit_rules import TransitChains
+from vswitchctl.errors import UserError
 from vswitchctl.model.state.domains import DEFAULT_MTU
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.joined_nics import node_name
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.formats.networkx_io import as_yaml
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.vms.adoption.candidates import Candidate, Guest
@@ -27,7 +26,7 @@ SEARCH_TIMEOUT: Final = scaled(1.0)
 OPEN_NIC: Final = {"acls": "vms", "port_security": False}
 
 _COMMENTS: Final = {
-    "    adopted": "The host keeps this address, and the VMs keep it as their gateway and DNS server.",
+    "    adopted": "The VMs come from the external Linux bridge, on which the host keeps its addresses.",
     "    portgroups": "As before, a VM may send from any address. To prevent that, turn port security on.",
     "      resolvers": "The DNS server of libvirt answers for all names that this file does not have.",
     "    gateway": "The router needs an address of its own.",
@@ -44,15 +43,23 @@ class Draft:
     """A topology with one network, which spans a new bridge and the candidate's Linux bridge."""
 
     def __init__(
-        self, candidate: Candidate, device: Device, host: HostNetwork, topologies: Collection[str]
+        self,
+        candidate: Candidate,
+        device: Device,
+        host: HostNetwork,
+        chains: TransitChains,
+        topologies: Collection[str],
     ) -> None:
         self.candidate = candidate
         self.device = device
         self.host = host
+        self.chains = chains
         self.name = node_name(candidate.name)
         self.topology = unused_name(self.name, topologies)
         self.bridge = unused_name(f"ovs-{self.name}"[:13], [interface.name for interface in host.interfaces])
-        self.network: dict[str, Any] = {} if device.mtu == DEFAULT_MTU else {"mtu": device.mtu}
+        self.network: dict[str, Any] = {"adopted": True}
+        if device.mtu != DEFAULT_MTU:
+            self.network["mtu"] = device.mtu
         self.routers: dict[str, Any] = {}
         linked = {"kind": "linux-bridge", "external": True, "network": self.name, "bridge": self.bridge}
         if node_name(candidate.bridge) != candidate.bridge:
@@ -81,7 +88,7 @@ class Draft:
             "acls": {"vms": [{"direction": direction, "action": "allow"} for direction in ("in", "out")]},
         }
         document = {key: value for key, value in sections.items() if value}
-        text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=110)
+        text = as_yaml(document)
         for key, comment in _COMMENTS.items():
             indent = key.removesuffix(key.lstrip())
             text = text.replace(f"\n{key}:", f"\n{indent}# {comment}\n{key}:", 1)
@@ -93,21 +100,19 @@ class Draft:
                 f"possible in a topology: {errors[0].message}",
                 "change that setting in libvirt",
             )
-        notes = (*self.notes, *_describe_bypassed_rules())
+        notes = (*self.notes, *_describe_bypassed_rules(self.chains))
         return StarterView(file=f"{self.topology}.yaml", text=text, checks=notes)
 
 
-def _describe_bypassed_rules() -> Iterator[str]:
+def _describe_bypassed_rules(chains: TransitChains) -> Iterator[str]:
     """Yield a note if the host's firewall may filter inside the Linux bridge, which the VMs leave."""
-    try:
-        routed, bridged = find_transit_chains()
-    except ApplyError as error:
-        remedy = f"Check its rules, which cannot be read ({error.message})."
+    names = chains.bridged + chains.routed if filters_bridges(4) else chains.bridged
+    if chains.problem:
+        remedy = f"Check its rules, which cannot be read ({chains.problem})."
+    elif names:
+        remedy = f"If it has such rules in {list_some(names)}, add them to the ACL 'vms' first."
     else:
-        chains = bridged + routed if filters_bridges(4) else bridged
-        if not chains:
-            return
-        remedy = f"If it has such rules in {list_some(chains)}, add them to the ACL 'vms' first."
+        return
     yield f"The host's firewall can no longer filter between the VMs, or by a VM's bridge port. {remedy}"
 
 

@@ -34,7 +34,7 @@ def describe_network(
             f"cannot adopt network '{network.name}': {list_some(lost)}",
             "remove the setting with 'virsh edit', and give the VM 'acls' or 'qos' after the adoption",
         )
-    draft.network |= {"libvirt": network.name, "adopted": True}
+    draft.network["libvirt"] = network.name
     own = definition.address
     addresses: dict[str, str] = {}
     if own is not None:
@@ -131,10 +131,8 @@ def _add_dhcp(
             f"No address is known for {list_some(unknown)}, so DHCP will offer a new one. If a VM has a "
             "fixed address, add it under 'addresses'."
         )
-    if renamed := [
-        host.name for host in definition.hosts if host.ip in vm_names and host.name.lower() in records
-    ]:
-        draft.notes.append(
-            f"DNS keeps {list_some(renamed)}, but a guest that takes its host name from DHCP gets "
-            "the name of its VM."
-        )
+    domain = definition.dhcp_keys.get("domain") or f"{host_name(draft.name)}.internal, which is new"
+    draft.notes.append(
+        f"DHCP offers each guest the name of its VM, and the search domain {domain}. DNS also keeps the "
+        "former names. A machine that is bridged behind a VM no longer gets an address from DHCP."
+    )

@@ -6,12 +6,8 @@ from collections.abc import Collection
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Any
 
-from vswitchctl.drivers.firewall_chains import find_dropping_chains
-from vswitchctl.drivers.host_firewall import running_firewalls
-from vswitchctl.drivers.host_nat import list_dnat_targets
 from vswitchctl.drivers.libvirt.network_definition import Definition
 from vswitchctl.drivers.through_host.routing_rules import has_rule_for
-from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.vms.adoption.draft import Draft
@@ -52,6 +48,10 @@ def add_router(
     }
     further = {route.destination for route in draft.host.routes if route.device in closed}
     router["routes"] += [{"to": str(subnet)} for subnet in sorted(further)]
+    draft.notes.append(
+        "The router knows only the host's present addresses and routes. If these change, as they do with a "
+        "VPN, use --keep-nat."
+    )
 
 
 def _find_free_address(subnet: IPv4Network, taken: Collection[IPv4Address]) -> IPv4Address:
@@ -65,12 +65,10 @@ def _find_free_address(subnet: IPv4Network, taken: Collection[IPv4Address]) -> I
 def _find_nat_obstacle(draft: Draft, definition: Definition, subnet: IPv4Network) -> str:
     """Return why `through_host` could pass less or more traffic than libvirt's NAT, or ''."""
     try:
-        targets = list_dnat_targets()
-        chains = find_transit_chains()
         has_routing_rule = has_rule_for(subnet, draft.candidate.bridge)
     except (ApplyError, OSError) as error:
-        return f"the host's firewall cannot be read ({error})"
-    names = chains.routed + chains.bridged
+        return f"the host's routing rules cannot be read ({error})"
+    names = draft.chains.routed + draft.chains.bridged
     others = [
         route for route in draft.host.routes if route.destination != subnet and route.destination.prefixlen
     ]
@@ -82,10 +80,7 @@ def _find_nat_obstacle(draft: Draft, definition: Definition, subnet: IPv4Network
             route.device == draft.candidate.bridge or route.destination.overlaps(subnet) for route in others
         ),
         "its own NAT would hide the VMs from the host's routing rules": has_routing_rule,
-        "the host's firewall forwards ports to the VMs": any(target in subnet for target in targets),
-        "the host's firewall may block the router's own way out": (
-            "firewalld" in running_firewalls() or find_dropping_chains("forward").by_default
-        ),
+        "the host's firewall cannot be read": draft.chains.problem,
         f"its own NAT would hide the VMs from the firewall rules in {list_some(names)}": names,
     }
     return next((reason for reason, applies in obstacles.items() if applies), "")
