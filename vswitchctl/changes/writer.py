@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from vswitchctl.changes.cluster_progress import ClusterOperations
 from vswitchctl.changes.controller_access import guarding_controllers
-from vswitchctl.changes.declared.view import only_adopts
 from vswitchctl.changes.openings import Openings
 from vswitchctl.changes.plan import Planner
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest
@@ -96,8 +95,7 @@ class TopologyWriter:
         operation = self._operations.begin(kind, stored, since, self._inventory.is_silent)
         if replaced is None or replaced.generation == stored.generation:
             return operation
-        if replaced.topology.nodes or not only_adopts(stored):
-            self.openings.notice(replaced.topology, stored.declared, operation)
+        self.openings.notice(replaced.topology, stored.declared, operation)
         return _with_impact(operation, stored.generation)
 
     def _record_event(self, kind: EventKind, topology: str, generation: int, message: str) -> None:

@@ -8,7 +8,7 @@ from vswitchctl.changes.declared.generated_parts import mark_generated
 from vswitchctl.changes.declared.port_numbers import with_port_numbers
 from vswitchctl.changes.declared.unmatched_names import unmatched_names
 from vswitchctl.changes.redundancy import detour_warnings, redundancy_warnings
-from vswitchctl.changes.rewiring import Rewiring
+from vswitchctl.changes.traffic.before_adoption import model_before_adoption
 from vswitchctl.changes.traffic.default_deny import default_deny_warnings
 from vswitchctl.changes.traffic.impact import with_traffic
 from vswitchctl.changes.traffic.summary import TrafficSummary, summarize_traffic
@@ -60,14 +60,16 @@ def _compare(
     after = Topology(name="none") if new is None else new.topology
     changes = tuple(mark_generated(changes, before, after))
     changes = tuple(mark_generated(changes, after, before))
-    summary = summarize_traffic(before, after, impact=impact, resolves=resolves)
-    traffic = tuple(line.change for line in summary.lines)
-    not_compared = tuple(list_uncompared(changes, before, after)) if old and new else ()
-    is_handover = _is_handover(old, new)
-    if is_handover:  # Without the topology, the VMs have their Linux bridge instead of no traffic at all.
-        traffic = tuple(change for change in traffic if change.source == "outside")
+    bridged = None if old and new else model_before_adoption(before if old else after)
+    if bridged is None:
+        compared = before, after
+        not_compared = tuple(list_uncompared(changes, before, after)) if old and new else ()
+    else:
+        compared = (before, bridged) if old else (bridged, after)
         not_compared = ("the move of the VMs between this topology and their Linux bridge",)
         unmatched = ()  # The VMs join only after the change.
+    summary = summarize_traffic(*compared, impact=impact, resolves=resolves)
+    traffic = tuple(line.change for line in summary.lines)
     declared = DeclaredPlan(
         changes=changes,
         addresses=tuple(address_changes(before, after)),
@@ -75,26 +77,9 @@ def _compare(
         partial_traffic=() if summary.is_complete else traffic,
         not_compared=not_compared,
         unmatched_vms=unmatched,
-        is_handover=is_handover,
+        is_handover=bridged is not None,
     )
     return declared, summary
-
-
-def only_adopts(new: Stored) -> bool:
-    """Check whether a new topology adopts VMs without making them reachable through NAT."""
-    publishes = any(router.forwards or router.floating for router in new.topology.routers.values())
-    return not publishes and _is_handover(None, new)
-
-
-def _is_handover(old: Stored | None, new: Stored | None) -> bool:
-    """Check whether a new topology only adopts VMs, or a destroyed one only gives them back."""
-    stored = old or new
-    if stored is None or (old and new):
-        return False
-    if new and not any(network.adopted for network in new.topology.networks.values()):
-        return False
-    removal = Rewiring(stored, None)
-    return bool(removal.returned_networks) and removal.returned_networks == removal.removed_leaves
 
 
 def _declaration(stored: Stored | None) -> Declaration | None:

@@ -52,7 +52,7 @@ def _check_adopted_filters(local: Topology, vms: VmFacts) -> Iterator[Fault]:
                     check="adopted filters",
                     reason=f"libvirt's network filter or port isolation has no effect on VM '{name}', "
                     f"because network {interface.network} is adopted",
-                    remedy="give its port group 'port_security: true' and the rules that it needs",
+                    remedy="give the NIC or its port group 'port_security: true' and a narrower ACL",
                     concern=concerning("filter", mac),
                 )
 

@@ -75,7 +75,7 @@ def _leases(
         network = by_name.get((vm.domain.uri, vm.nic.source))
         if network is None or interface is None:
             continue
-        if vm.own_network is None and topology.networks[interface.network].adopted is None:
+        if vm.own_network is None and topology.networks[interface.network].host_ip is None:
             continue
         has_dhcp = topology.networks[interface.network].dhcp is not None
         if has_dhcp and not names_other_network(topology, interface, vm.nic.source):

@@ -185,8 +185,8 @@ class Network(Entity):
         schema=patterns.or_model(patterns.BOOLEAN, "Adopted"),
         examples=[{"ip": "192.168.122.1", "mac": "52:54:00:0a:cd:21"}],
         description=(
-            "Take the VMs of the existing libvirt network that 'libvirt' names, and leave its definition "
-            "alone. 'vswitchctl adopt' writes this key. Default: false."
+            "The VMs come from the network's external Linux bridge, and 'libvirt' may name an existing "
+            "network, which stays unchanged. 'vswitchctl adopt' writes this key. Default: false."
         ),
     )
     addresses: Annotated[dict[EntryName, AssignedAddresses], UNIQUE_ENTRIES] = key(

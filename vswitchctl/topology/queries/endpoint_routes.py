@@ -166,7 +166,7 @@ def _likely_routes(
         yield from (EndpointRoute(name, _DEFAULT[version], str(gateway)) for gateway in gateways)
         yield from _leased_routes(topology, node, name)
         is_bridged = isinstance(node, Vm) and find_external_bridge(topology, node.interfaces[name].network)
-        if is_bridged and network.adopted is None:  # Its unknown gateway is behind the Linux bridge.
+        if is_bridged and network.host_ip is None:  # Its unknown gateway is behind the Linux bridge.
             yield EndpointRoute(name, _DEFAULT[version])
     else:
         yield from (route for route in _advertised_routes(topology, node) if route.interface == name)
