@@ -9,9 +9,9 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, Protocol
 
 from vswitchctl.diagnostics.flows.packet_fields import parse_headers
-from vswitchctl.diagnostics.inventory.host_bridges import list_host_bridges
 from vswitchctl.diagnostics.tracing.entry import Sender, find_endpoint
 from vswitchctl.diagnostics.tracing.exit_host import find_way_from_host
+from vswitchctl.diagnostics.tracing.host_bridges import list_host_bridges
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.outside_name import choose_outside_address, list_entrances
 from vswitchctl.diagnostics.tracing.packet import address_of
