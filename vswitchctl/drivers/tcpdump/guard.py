@@ -10,22 +10,20 @@ import sys
 
 
 def guard(seconds: float, command: list[str]) -> None:
-    # Defer SIGTERM until the child exists and the handler is installed.
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    # Python would delay a handler if its signal arrived just before a blocking call, so wait for the signals.
+    awaited = [signal.SIGTERM, signal.SIGALRM, signal.SIGCHLD]
+    signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # Linux does not send it to a process that ignores it.
     child = os.posix_spawn(command[0], command, os.environ, setsigmask=(), setsigdef=[signal.SIGPIPE])
 
-    def stop(*_: object) -> None:
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        os.kill(child, signal.SIGTERM)
-        signal.setitimer(signal.ITIMER_REAL, seconds)
-
-    signal.signal(signal.SIGALRM, lambda *_: os.kill(child, signal.SIGKILL))
-    signal.signal(signal.SIGTERM, stop)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    # The child stays a zombie until the signals are blocked, so that a late one cannot hit another process.
-    os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGALRM])
-    os.waitpid(child, 0)
+    while os.waitpid(child, os.WNOHANG)[0] != child:
+        received = signal.sigwait(awaited)
+        if received == signal.SIGTERM:
+            awaited.remove(signal.SIGTERM)
+            os.kill(child, signal.SIGTERM)
+            signal.setitimer(signal.ITIMER_REAL, seconds)
+        elif received == signal.SIGALRM:
+            os.kill(child, signal.SIGKILL)
 
 
 if __name__ == "__main__":
