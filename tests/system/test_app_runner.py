@@ -13,6 +13,10 @@ from tests.support.commands import run
 from tests.support.paths import ROOT
 from tests.support.scenarios.ryu_apps import HUB, controller, free_port, until_listening
 from tests.support.waiting import until
+from vswitchctl.app_runner.child import ChildApp
+from vswitchctl.drivers.child_process import Children
+from vswitchctl.errors import AppFailed
+from vswitchctl.runtime.time_scale import scaled
 
 ROUTES = """
 import webob
@@ -89,6 +93,22 @@ class Recorder(RyuApp):
 
     def close(self):
         self.samples.write("close ")
+"""
+
+SPINNING = f"""
+from pathlib import Path
+from ryu.base.app_manager import RyuApp
+from ryu.lib import hub
+
+class Spinning(RyuApp):
+    def start(self):
+        super().start()
+        hub.spawn(self.monitor)
+
+    def monitor(self):
+        hub.sleep({scaled(2.0)})
+        Path(__file__).with_name("spins").touch()
+        while True: pass
 """
 
 FAILING = """
@@ -233,6 +253,21 @@ def test_ctrl_c_ends_an_app_that_never_finishes_its_start(tmp_path: Path) -> Non
         process.send_signal(signal.SIGINT)
         assert process.wait() == 0
     assert "close" in (tmp_path / "samples").read_text()
+
+
+def test_the_log_names_a_thread_that_hangs_between_events(tmp_path: Path) -> None:
+    with controller(tmp_path, {"app.py": SPINNING}):
+        until((tmp_path / "spins").exists, "the thread hangs", 60)
+        until(lambda: "now at app.py:14" in (tmp_path / "output").read_text(), "the log names the line", 20)
+
+
+def test_a_check_fails_on_a_thread_that_has_just_begun_to_hang(tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(SPINNING)
+    with Children() as children:
+        app = ChildApp(f"unix:{tmp_path}/app.sock", [str(tmp_path / "app.py")], children)
+        until((tmp_path / "spins").exists, "the thread hangs", 60)
+        with pytest.raises(AppFailed, match=r"now at \S*app\.py:14"):
+            app.check()
 
 
 @pytest.mark.parametrize("source", ["1 / 0", FAILING.format(method="__init__", statement="1 / 0")])

@@ -68,7 +68,7 @@ class PacketIn(NamedTuple):
 
 
 class AppState(NamedTuple):
-    """`is_busy` means that events are waiting or being handled."""
+    """`is_busy` means that events are waiting or being handled, or that a thread holds up the others."""
 
     exceptions: tuple[AppException, ...] = ()
     hangs: tuple[Hang, ...] = ()

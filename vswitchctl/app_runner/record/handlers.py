@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from types import FrameType
 from typing import Any
@@ -40,14 +39,13 @@ class Handlers:
         self.running: dict[Any, Call] = {}
         """The current call of each green thread."""
 
-    def install(self, on_event: Callable[[], None]) -> None:
+    def install(self) -> None:
         """Replace the event loop of the apps, which must not have started yet."""
 
         def handle_events(app: Any) -> None:
             while app.is_active or not app.events.empty():
                 event, state = app.events.get()
                 app._events_sem.release()
-                on_event()
                 for handler in app.get_handlers(event, state):
                     self._call(app, handler, event)
 

@@ -33,21 +33,14 @@ class Hangs:
         self._loop = gevent.get_hub().loop
         self._starter = gevent.getcurrent()
         self._thread_id = _native_id()
-        self._asleep = _native_lock()
         self._probing = _native_lock()
         self._unanswered = _native_lock()
         self._probed_at = 0.0
 
-    def wake(self) -> None:
-        if self._asleep.locked():
-            self._asleep.release()
-
     def watch(self) -> NoReturn:
-        """Log each hang once, and sleep while the apps get no events."""
+        """Log each hang once. A thread of an app can also begin to hang while no event arrives."""
         logged = set[float]()
         while True:
-            if not self._running and not self._unanswered.locked():
-                self._asleep.acquire()
             _native_sleep(SLOW)
             hangs = dict(self._find(HANGING))
             for began, hang in hangs.items():

@@ -55,7 +55,7 @@ class Recorder:
             "links": _list_links,
         }
         self._exceptions.watch_threads()
-        self._handlers.install(self._hangs.wake)
+        self._handlers.install()
         _start_native_thread(self._hangs.watch, ())
 
     def serve(self, addresses: Iterable[str]) -> None:
@@ -92,7 +92,8 @@ class Recorder:
     def _read_state(self) -> AppState:
         hangs = self._hangs.list_all()
         has_events = any(app.events.qsize() for app in self._manager.applications.copy().values())
-        return AppState(self._exceptions.list_all(), hangs, has_events or bool(self._handlers.running))
+        is_busy = has_events or bool(self._handlers.running) or bool(hangs)
+        return AppState(self._exceptions.list_all(), hangs, is_busy)
 
 
 def _list_links() -> list[tuple[int, int]]:
