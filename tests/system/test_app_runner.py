@@ -255,6 +255,16 @@ def test_ctrl_c_ends_an_app_that_never_finishes_its_start(tmp_path: Path) -> Non
     assert "close" in (tmp_path / "samples").read_text()
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_an_app_in_another_encoding_gets_one_line(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "app.py").write_text('PLACE = "Zürich"', encoding)
+    with controller(tmp_path, {}, "app.py") as process:
+        assert process.wait() == 1
+    (line,) = (tmp_path / "output").read_text().splitlines()
+    assert "app.py" in line
+    assert line.endswith("as UTF-8")
+
+
 def test_the_log_names_a_thread_that_hangs_between_events(tmp_path: Path) -> None:
     with controller(tmp_path, {"app.py": SPINNING}):
         until((tmp_path / "spins").exists, "the thread hangs", 60)

@@ -28,8 +28,7 @@ _CONVERT = "convert it to Python 3, for example with 2to3"
 def describe(error: Exception) -> str:
     """Return one line for an error with a known remedy, and otherwise the traceback."""
     if isinstance(error, SyntaxError) and error.filename and Path(error.filename).is_file():
-        place = f"{error.filename}, line {error.lineno}"
-        return f"error: {place}: {error.msg}; correct the line, or if the file is for Python 2, {_CONVERT}"
+        return f"error: {error.filename}, line {error.lineno}: {_explain_bad_syntax(error.msg)}"
     if isinstance(error, ConfigSourceValueError):
         return f"error: {_explain_bad_value(error)}"
     if isinstance(error, MissingPart):
@@ -56,6 +55,12 @@ def _select_frames(frames: list[FrameSummary]) -> list[FrameSummary]:
 def _locate(error: Exception) -> str:
     frames = _select_frames(extract_tb(error.__traceback__))
     return f"{frames[-1].filename}, line {frames[-1].lineno}: " if frames else ""
+
+
+def _explain_bad_syntax(problem: str) -> str:
+    if "'utf-8' codec" in problem:
+        return f"{problem}; save the file as UTF-8"
+    return f"{problem}; correct the line, or if the file is for Python 2, {_CONVERT}"
 
 
 def _explain_bad_value(error: Exception) -> str:

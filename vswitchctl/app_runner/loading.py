@@ -78,6 +78,8 @@ def _import_file(file: Path) -> ModuleType:
     spec = spec_from_file_location(name, file)
     if spec is None or spec.loader is None:
         raise UserError(f"{file} is not a Python file", "give a file whose name ends with .py")
+    if b"\0" in file.read_bytes():  # Python's error would not name the file.
+        raise UserError(f"{file} contains null bytes, as a file in UTF-16 does", "save it as UTF-8")
     module = sys.modules[name] = module_from_spec(spec)
     spec.loader.exec_module(module)
     return module
