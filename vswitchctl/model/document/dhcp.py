@@ -43,7 +43,7 @@ _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
 
 def _require_ipv4(value: str) -> str:
     if ":" in value:
-        raise InvalidValue("this DHCP key accepts only IPv4", "write an IPv4 address, e.g. 10.1.0.9")
+        raise InvalidValue("this key accepts only IPv4", "write an IPv4 address, e.g. 10.1.0.9")
     return value
 
 
