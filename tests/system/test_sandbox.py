@@ -121,6 +121,22 @@ def test_a_lab_outlasts_its_first_shell_and_serves_its_ui_outside(user: User, tm
             assert "another user" in User(tmp_path / "other", 1).run(*request)
 
 
+def test_a_published_port_works_after_more_connections_than_the_usual_limit_of_files(user: User) -> None:
+    crowd = """
+import socket, sys
+from urllib.parse import urlsplit
+address = "127.0.0.1", urlsplit(sys.argv[1]).port
+connections = []
+for _ in range(600):
+    connections.append(socket.create_connection(address, timeout=30))
+    connections[-1].send(b"HEAD /ui/ HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
+    assert connections[-1].recv(1000).startswith(b"HTTP")
+"""
+    user.prefix += ["prlimit", "--nofile=1024:"]
+    with user.terminal("vswitchctl ui &") as terminal:
+        user.run("python", "-c", crowd, terminal.stdout.readline())
+
+
 def test_python_clients_have_a_lab_each(user: User) -> None:
     user.save("line.yaml", CONTROLLED.replace("DPID", "1").replace("h2", "h3"))
     user.save("firewall.py", documents.blocks("python", "docs/tutorials/from-mininet.md")[1].text)

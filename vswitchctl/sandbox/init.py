@@ -18,6 +18,7 @@ from threading import Lock, Thread
 from typing import Final
 
 from vswitchctl.drivers import syscalls
+from vswitchctl.runtime.file_limit import raise_file_limit
 from vswitchctl.runtime.sandbox import INNER_ADDRESS, MAX_MESSAGE_BYTES
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.sandbox.files import mount_private_files
@@ -35,6 +36,7 @@ def main() -> None:
         server = _create_namespaces()
     except OSError as error:
         sys.exit(str(explain_refusal(error)))
+    raise_file_limit()  # Each relayed connection takes two sockets.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel then reaps the orphans: sigaction(2).
     os.dup2(sys.stdout.fileno(), sys.stderr.fileno())  # The first session waits for the end of that pipe.
     server.serve(listener)

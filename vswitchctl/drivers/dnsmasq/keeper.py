@@ -34,13 +34,13 @@ from vswitchctl.drivers.dnsmasq.instance import (
 from vswitchctl.drivers.dnsmasq.name_learners import NameLearners
 from vswitchctl.drivers.dnsmasq.private_names import PrivateNames
 from vswitchctl.drivers.dnsmasq.protection import Guard
-from vswitchctl.drivers.netlink.kernel import raise_file_limit
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.drivers.processes.program_files import program_stamps
 from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.syscalls import pidfd_open
 from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.runtime.file_limit import raise_file_limit
 
 UPDATE_CHECK_INTERVAL = 10.0
 """The keeper checks at this interval whether an update has replaced dnsmasq or one of its libraries."""

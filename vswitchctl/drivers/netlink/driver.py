@@ -38,6 +38,7 @@ from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink
 from vswitchctl.runtime.differences import without_none
+from vswitchctl.runtime.file_limit import raise_file_limit
 from vswitchctl.runtime.time_scale import scaled
 
 # The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe. All other event
@@ -104,7 +105,7 @@ class NetlinkDriver:
         self._observed: ObservedNetlink | None = None
         self._must_notify = False
         self._closing = False
-        kernel.raise_file_limit()
+        raise_file_limit()
         kernel.prepare_netns_dir()
         self._directory = kernel.Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)

@@ -10,7 +10,6 @@ import ctypes
 import errno
 import fcntl
 import os
-import resource
 import stat
 import struct
 from collections.abc import Iterator
@@ -92,15 +91,6 @@ def prepare_netns_dir() -> None:
             mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
     finally:
         os.close(lock)
-
-
-def raise_file_limit() -> None:
-    """Raise the soft limit of open files to the hard limit.
-
-    The driver needs two sockets for each namespace, and the usual soft limit is only 1024.
-    """
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def current_namespace_inode() -> int:
