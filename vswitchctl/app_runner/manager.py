@@ -30,6 +30,7 @@ from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_addr
 from vswitchctl.app_runner.spanning_tree import correct_stplib
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import LOCAL_PORT_WARNING
+from vswitchctl.runtime import sandbox
 
 LOG = logging.getLogger(__name__)
 
@@ -76,7 +77,7 @@ def _run(manager: AppManager, options: Options) -> None:
     recorder.serve(served)
     web_server.serve(web_socket, contexts.values())
     for address in served:
-        if address.startswith("tcp:"):
+        if address.startswith("tcp:") and not sandbox.is_inside():
             LOG.warning("warning: %s", LOCAL_PORT_WARNING)
         LOG.info("waiting for the bridges that have the key 'controller: %s'", address)
     report_if_asked(manager)

@@ -23,6 +23,7 @@ from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.host_facts import FileFact, KernelFacts
+from vswitchctl.runtime import sandbox
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.settings import Settings
 
@@ -102,6 +103,8 @@ def _is_clock_synchronised() -> bool | None:
 
     The marker file of systemd-timesyncd is checked first, and the kernel is queried if the file is missing.
     """
+    if sandbox.is_inside():  # Its user can neither see that file nor set the clock.
+        return None
     if Path("/run/systemd/timesync/synchronized").exists():
         return True
     libc = ctypes.CDLL(None, use_errno=True)

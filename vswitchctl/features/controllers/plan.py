@@ -14,6 +14,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.runtime import sandbox
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.queries.controller_ports import allocate_port_numbers, linked_peers, veth_ports
 from vswitchctl.topology.queries.controllers import controlled_bridges
@@ -55,7 +56,7 @@ def _warn_of_controllers(topology: Topology) -> Iterator[WarningView]:
             "needs it to run. It can also affect the tracked connections of all tenants on its host",
             concern=concerning("bridges", controller, *names),
         )
-        if controller.startswith("tcp:"):
+        if controller.startswith("tcp:") and not sandbox.is_inside():  # A sandbox has its own ports.
             yield WarningView(
                 code="unprotected-controller",
                 entity=entity,
