@@ -26,9 +26,9 @@ def execute(
 ) -> None:
     """Run a command in a namespace.
 
-    The command resolves the names of the topology's nodes, and uses the DNS service of a network with dhcp.
-    An argument that is a node's name becomes that node's first IP address. The command keeps your terminal,
-    privileges and files, and you get its exit code.
+    The command resolves the names of the nodes, and uses the DNS service of a network with dhcp. An argument
+    that is a node's name becomes its first IP address. The command keeps your terminal, privileges and files,
+    and you get its exit code. 'destroy' does not end it.
     """
     from vswitchctl.api_client.local_namespace import find_namespace
     from vswitchctl.drivers.namespace_exec import become
