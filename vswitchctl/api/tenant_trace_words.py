@@ -60,6 +60,9 @@ def describe_trace(view: TraceView, document: Topology, *, are_ends_apart: bool)
         sentence += f"; for the reply: {back.sentence}"
     if are_ends_apart and forth.verdict in ("dropped", "elsewhere"):
         sentence += f"; no router connects the networks of {view.source} and {view.to}"
+    if view.uncertain:
+        doubt = "one of your namespaces has routes or firewall rules that the topology does not declare"
+        sentence = f"the result is unknown, because {doubt}; without that, {sentence}"
     return view.model_copy(update={"sentence": sentence, "forth": forth, "back": back})
 
 

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.drivers.netlink.nftables import has_any_table
 from vswitchctl.drivers.through_host.table import NAME, list_ruleset
 from vswitchctl.errors import ApplyError
 
@@ -31,8 +34,22 @@ class DroppingChains(NamedTuple):
     selectively: list[Chain]
 
 
-def find_dropping_chains(hook: str) -> DroppingChains:
-    """Return a hook's chains that can drop packets. Skip the tables of vswitchctl and firewalld."""
+def list_own_filters(version: int) -> list[str]:
+    """Name what can drop the packets that the thread's namespace itself sends or receives."""
+    filters = []
+    if has_any_table():  # This saves a run of nft.
+        found = find_dropping_chains("prerouting", "input", "output", "postrouting")
+        chains = found.by_default + found.selectively
+        filters = [f"chain {chain}" for chain in chains if version in VERSIONS_OF_FAMILY[chain.family]]
+    program = "ip" if version == 4 else "ip6"
+    with suppress(FileNotFoundError):  # The module of iptables-legacy is not loaded.
+        if "filter" in Path(f"/proc/thread-self/net/{program}_tables_names").read_text().split():
+            filters.append(f"{program}tables-legacy")
+    return filters
+
+
+def find_dropping_chains(*hooks: str) -> DroppingChains:
+    """Return the hooks' chains that can drop packets. Skip the tables of vswitchctl and firewalld."""
     found = DroppingChains([], [])
     try:
         objects = list_ruleset()
@@ -43,7 +60,7 @@ def find_dropping_chains(hook: str) -> DroppingChains:
         rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
     for base in (entry["chain"] for entry in objects if "chain" in entry):
         chain = Chain(base["family"], base["table"], base["name"])
-        if base.get("hook") != hook or chain.family not in VERSIONS_OF_FAMILY:
+        if base.get("hook") not in hooks or chain.family not in VERSIONS_OF_FAMILY:
             continue
         if chain.table.startswith(NAME) or chain.table == "firewalld":
             continue

@@ -121,17 +121,22 @@ def _trace_from_outside(request: TraceRequest, trace: Trace, intent: Intent) -> 
     if target and entrances:
         own = {target.topology.name: target.stored}
         attempts = filter(None, (_try_uplinks(entrance, trace, own, None) for entrance in entrances))
-        traced = max(attempts, key=lambda attempt: attempt.view.delivered, default=None)
+        traced = max(attempts, key=_may_arrive, default=None)
     else:
         traced = _try_uplinks(request, trace, intent, target)
     if traced is None:
         raise UserError("no uplink leads in from the outside", "give an endpoint as the source")
-    if entrances == [] and not traced.view.delivered:
+    if entrances == [] and not _may_arrive(traced):
         sentence = (
             f"{traced.view.sentence}; no port forward or floating IP takes such a packet to {request.to}"
         )
         return traced._replace(view=traced.view.model_copy(update={"sentence": sentence}))
     return traced
+
+
+def _may_arrive(traced: Traced) -> bool:
+    view = traced.view
+    return view.delivered or (view.uncertain and view.forth.verdict == "delivered")
 
 
 def _trace_from_name(request: TraceRequest, trace: Trace, read: Callable[[], Intent], host: str) -> Traced:
@@ -191,7 +196,7 @@ def _trace_from_host(
     if from_bridge is not None:
         return Traced(from_bridge, trace(from_bridge))
     traced = _try_uplinks(request, trace, intent, target) if address_of(request.source) else None
-    if traced is None or not (traced.view.delivered or uplinks_of(topology, target.network)):
+    if traced is None or not (_may_arrive(traced) or uplinks_of(topology, target.network)):
         raise UserError(
             f"the host has no port in network '{target.network}'",
             "to reach its endpoints from the host, add a node such as: host: {kind: host-port, "

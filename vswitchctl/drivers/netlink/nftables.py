@@ -6,10 +6,10 @@ pyroute2's class NFTables is not used, because it reports no errors for a transa
 from __future__ import annotations
 
 import socket
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, Final
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_REQUEST, NLMSG_ERROR
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NLMSG_ERROR
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
 from pyroute2.netlink.nfnetlink import nftsocket as nft
 
@@ -17,6 +17,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import HEADER, attribute
 from vswitchctl.drivers.netlink.parse import attributes, messages, parse_error
 from vswitchctl.drivers.netlink.pyroute2_calls import encode_request
+from vswitchctl.errors import ApplyError
 from vswitchctl.runtime.memo import function_cache
 
 # These families of tables are from linux/netfilter.h.
@@ -59,6 +60,13 @@ def has_table(family: int, table: str) -> bool:
 def _table_query(family: int, table: str) -> bytes:
     """Encode the request once, because every reconcile pass sends it and pyroute2 encodes slowly."""
     return request(nft.nft_table_msg, family, nft.NFT_MSG_GETTABLE, 0, NFTA_TABLE_NAME=table)
+
+
+def has_any_table() -> bool:
+    # A kernel without nftables refuses the socket or the request.
+    with suppress(OSError, ApplyError), closing(Channel(0, NETLINK_NETFILTER)) as channel:
+        return bool(channel.dump_by(request(nft.nft_table_msg, 0, nft.NFT_MSG_GETTABLE, NLM_F_DUMP)))
+    return False
 
 
 def has_chain(family: int, table: str, chain: str) -> bool:

@@ -58,6 +58,7 @@ RTA_TABLE = 15
 RTM_F_CLONED = 0x200
 RTM_F_LOOKUP_TABLE = 0x1000
 RTPROT_KERNEL = 2
+RTPROT_RA = 9
 RTPROT_BOOT = 3
 RTPROT_STATIC = 4
 RTPROT_RA = 9
@@ -151,6 +152,14 @@ class Route(NamedTuple):
     mtu: int = 0
 
 
+class NextHop(NamedTuple):
+    """`device` is empty unless a route leads out through one device, and `via` if it has no gateway."""
+
+    device: str = ""
+    via: str = ""
+    is_advertised: bool = False
+
+
 class RouteLookup:
     """Asks the kernel for routes. It reads the host's addresses only once, so use it for a moment only."""
 
@@ -196,6 +205,23 @@ class RouteLookup:
             _U32.unpack(fields[RTA_TABLE])[0],
         )
 
+    def next_hop(self, destination: Address, source: Address | None) -> NextHop | None:
+        """Return where a local packet goes, or None without a route. A foreign `source` is ignored."""
+        selectors = attribute(RTA_SRC, source.packed) if source and self.devices_with(source) else b""
+        try:
+            body = self._channel.ask(_lookup_request(destination, RTM_F_FIB_MATCH, selectors))
+        except OSError as error:
+            if error.errno not in _NO_ROUTE:
+                raise
+            return None if error.errno in (errno.ENETUNREACH, errno.EOPNOTSUPP) else NextHop()
+        header = _parse_header(body)
+        fields = attributes(body, RTMSG.size)
+        if header.kind != RTN_UNICAST or RTA_OIF not in fields:
+            return NextHop()
+        (index,) = _U32.unpack(fields[RTA_OIF])
+        via = str(ip_address(fields[RTA_GATEWAY])) if RTA_GATEWAY in fields else ""
+        return NextHop(socket.if_indextoname(index), via, header.protocol == RTPROT_RA)
+
     def _origin(self, sender: Sender | None) -> bytes:
         """Return the attributes of a forwarded packet, or none while its device cannot forward."""
         if sender is None or not sender.device:
@@ -209,14 +235,17 @@ class RouteLookup:
         return attribute(RTA_SRC, sender.address.packed) + attribute(RTA_IIF, _U32.pack(index))
 
     def _ask(self, destination: Address, flags: int, selectors: bytes) -> bytes:
-        header = _RouteHeader(FAMILIES[destination.version], destination.max_prefixlen, flags=flags).pack()
-        body = header + attribute(RTA_DST, destination.packed) + selectors
         try:
-            return self._channel.ask(request(rtnl.RTM_GETROUTE, 0, body))
+            return self._channel.ask(_lookup_request(destination, flags, selectors))
         except OSError as error:
             if error.errno in _NO_ROUTE:
                 return b""
             raise
+
+
+def _lookup_request(destination: Address, flags: int, selectors: bytes) -> bytes:
+    header = _RouteHeader(FAMILIES[destination.version], destination.max_prefixlen, flags=flags).pack()
+    return request(rtnl.RTM_GETROUTE, 0, header + attribute(RTA_DST, destination.packed) + selectors)
 
 
 _NO_ROUTE: Final = (

@@ -1,0 +1,108 @@
+"""Compare a trace with the addresses, routes and firewall rules that a user has added inside a namespace."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address
+from typing import Final, TypeVar
+
+from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.tracing.entry import Sender, find_sender
+from vswitchctl.diagnostics.tracing.first_hop import group_mac, is_link_local
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.packet import Packet, address_of
+from vswitchctl.drivers.firewall_chains import list_own_filters
+from vswitchctl.drivers.netns import run_in_namespace
+from vswitchctl.drivers.through_host.routes import RouteLookup
+from vswitchctl.errors import UserError
+from vswitchctl.model.document.nodes import has_own_namespace
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.tokens import CALLER
+from vswitchctl.model.views.trace import TraceView
+from vswitchctl.runtime.grouping import without_duplicates
+from vswitchctl.topology.queries.endpoint_routes import find_route
+
+T = TypeVar("T")
+
+_ARRIVED: Final = ("delivered", "answered")
+
+
+def has_address(hosts: Hosts, topology: Topology, end: str, address: str) -> bool:
+    """Check whether the namespace of an endpoint has an address now, on any of its devices."""
+
+    def is_held(_: Sender) -> bool:
+        with RouteLookup() as lookup:
+            return bool(lookup.devices_with(ip_address(address)))
+
+    return bool(address_of(address) and _ask_namespace(hosts, topology, end, is_held))
+
+
+def with_namespace_doubts(view: TraceView, hosts: Hosts, topology: Topology, headers: Headers) -> TraceView:
+    """Withdraw the verdict if a namespace at either end does not behave as the trace has assumed."""
+    doubts = without_duplicates(filter(None, _list_doubts(view, hosts, topology, headers)))
+    if not doubts:
+        return view
+    sentence = f"the result is unknown, because {' and '.join(doubts)}; without that, {view.sentence}"
+    update = {"sentence": sentence, "delivered": False, "uncertain": True, "round_trip": None}
+    return view.model_copy(update=update)
+
+
+def _list_doubts(view: TraceView, hosts: Hosts, topology: Topology, headers: Headers) -> Iterator[str | None]:
+    ask = partial(_ask_namespace, hosts, topology)
+    packet = Packet.from_text(view.forth.packet)
+    if not packet.ip_version:
+        return
+    if "dl_dst" not in headers:
+        yield ask(view.source, partial(_describe_other_route, packet))
+    if view.back is not None:
+        yield ask(view.to, partial(_describe_other_route, Packet.from_text(view.back.packet)))
+    last_way = view.obstacle or view.back or view.forth
+    if last_way.verdict in _ARRIVED:  # A firewall cannot save a packet that the switches drop.
+        for end in (view.source, view.to):
+            yield ask(end, partial(_describe_firewall, packet.ip_version))
+
+
+def _ask_namespace(hosts: Hosts, topology: Topology, end: str, question: Callable[[Sender], T]) -> T | None:
+    """Run a function in the namespace of an endpoint, if that is on this host and the caller may see it."""
+    name, _ = split_end(end)
+    node = topology.nodes.get(name)
+    if topology.interface(end) is None or not has_own_namespace(node):
+        return None
+    caller = CALLER.get()
+    if caller and caller.tenant and caller.tenant.name != node.tenant:
+        return None
+    with suppress(UserError, FileNotFoundError):  # The endpoint is not connected, which the trace reports.
+        sender = find_sender(hosts.names, f"{topology.name}/{end}")
+        if not hosts.host_of(sender.bridge):
+            return run_in_namespace(name, partial(question, sender))
+    return None
+
+
+def _describe_other_route(packet: Packet, sender: Sender) -> str:
+    own_address, address = map(address_of, packet.addresses)
+    if not address or group_mac(sender, address) or is_link_local(address):
+        return ""
+    node, _ = split_end(sender.end)
+    for end, interface in sender.topology.endpoints().items():
+        if split_end(end).node == node and address in interface.bare_ips:
+            return ""
+    with RouteLookup() as lookup:
+        real = lookup.next_hop(ip_address(address), ip_address(own_address) if own_address else None)
+    if real is None:  # The daemon restores a declared route, and a lease or an advertisement may be due.
+        return ""
+    assumed = find_route(sender.topology, sender.end, address)
+    # An advertisement gives the link-local address of the gateway instead of the declared one.
+    if assumed and (real.is_advertised or (real.device, real.via) == (assumed.interface, assumed.via)):
+        return ""
+    return f"namespace {node} has a route for {address} that the topology does not declare"
+
+
+def _describe_firewall(version: int, sender: Sender) -> str:
+    filters = list_own_filters(version)
+    if not filters:
+        return ""
+    node, _ = split_end(sender.end)
+    return f"namespace {node} has firewall rules that may drop packets ({', '.join(filters)})"
