@@ -32,6 +32,7 @@ routers:
     routes: [{to: default, via: 198.51.100.1}]
 nodes:
   rack: {kind: lan, interface: eno2, trunk: {outside: 100, db: 102, office: 105}, hosts: all}
+  rack-br-hv3: {kind: uplink, interface: eno2, lan: rack, bridge: br-hv3, storm: {broadcast: 500pps}}
   guest: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: db, ip: 10.2.0.11/24}}}
   public: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: db, ip: 10.2.0.13/24, acls: web}}}
   neighbour:
