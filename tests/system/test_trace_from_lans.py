@@ -117,6 +117,7 @@ def test_a_trace_enters_a_trunk_in_the_vlan_of_its_sender_or_asks(stack: Stack, 
         announce("web1", "10.1.0.100", "02:00:00:00:01:11")
         assert "source 10.1.0.50 becomes 198.51.100.10" in trace("10.1.0.50", FAR)
         assert "reaches web1:eth0" in trace(NAS, "198.51.100.99")
+        assert "network wan" in trace("198.51.100.50", "web1")
         assert "reaches endpoint web1:eth0" in trace(NAS, "198.51.100.98")
         assert f"each contain {NAS}" in trace(NAS, FAR)
         assert "11 (back), 12 (office)" in trace("rack", FAR, "--packet", f"ip_src={NAS}")
