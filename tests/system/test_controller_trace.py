@@ -222,6 +222,30 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     )
 
 
+def test_a_trace_names_an_input_port_that_the_controller_has_set_down(stack: Stack, tmp_path: Path) -> None:
+    apply(stack, tmp_path)
+    for bridge in ("s0", "s1"):
+        stack.ofctl("add-flow", bridge, "actions=FLOOD")
+    stack.ofctl("mod-port", "s0", "1", "down")
+    assert "dropped on bridge s0: the input port is down" in trace(stack)["sentence"]
+
+
+def test_a_trace_from_a_managed_bridge_follows_the_handshake_with_a_balancer(
+    stack: Stack, tmp_path: Path
+) -> None:
+    document = topology(nx.path_graph(2), f"unix:{tmp_path}/none.sock")
+    document["nodes"]["s0"] = {"kind": "bridge"}
+    (tmp_path / "sdn.yaml").write_text(yaml.safe_dump(document))
+    stack.apply(tmp_path / "sdn.yaml")
+    stack.ofctl("add-flow", "s1", "priority=0,actions=FLOOD")
+    stack.ofctl("add-flow", "s1", f"ip,nw_dst=10.0.0.9,actions=mod_nw_dst:10.0.0.2,mod_dl_dst:{mac(1)},1")
+    stack.ofctl("add-flow", "s1", "tcp,in_port=1,actions=mod_nw_src:10.0.0.9,2")
+    request = {"to": "10.0.0.9", "packet": f"dl_dst={mac(8)}", "protocol": "tcp", "port": 80}
+    assert trace(stack, **request)["delivered"]
+    stack.ofctl("add-flow", "s1", "priority=40000,tcp,tcp_flags=+syn+ack,actions=drop")
+    assert not trace(stack, **request)["delivered"]
+
+
 def test_a_trace_follows_the_reply_through_a_proxy(stack: Stack, tmp_path: Path) -> None:
     apply(stack, tmp_path)
     stack.ofctl("add-flow", "s1", "actions=FLOOD")

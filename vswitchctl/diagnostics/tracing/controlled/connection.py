@@ -23,6 +23,7 @@ from vswitchctl.model.views.trace import TraceRequest, TraceView, Way
 from vswitchctl.runtime.app_lines import lines_suffix
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.shell_words import shell_word
+from vswitchctl.topology.queries.controllers import controlled_bridges
 
 TraceExchange = Callable[[TraceRequest, Headers], TraceView]
 """Traces one packet and its reply."""
@@ -52,7 +53,9 @@ class ControlledConnection:
     def build_packet(self, request: TraceRequest, headers: Headers, to: Sender | None) -> Packet:
         """Build a packet as `first_packet` does, with the details that only a controller looks at."""
         source = self._source
-        if not any(end and self._hosts.may_enter(end.bridge) for end in (source, to)):
+        # An address that no endpoint has, such as that of a balancer, can lead to any controller.
+        bridges = [source.bridge, to.bridge] if to else list(controlled_bridges(source.topology))
+        if not any(map(self._hosts.may_enter, bridges)):
             return first_packet(request, headers, source, to)
         if "dl_dst" not in headers and "arp" not in headers and "dl_vlan" not in headers:
             self._packet = first_packet(request, headers | {"dl_dst": BROADCAST}, source, to)

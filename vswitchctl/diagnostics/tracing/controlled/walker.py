@@ -69,7 +69,6 @@ class ControllerWalker(Walker):
         self._follow_handling(pending, handling, last, parse_pairs(pending.flow)["in_port"])
 
     def _follow_handling(self, pending: PendingTrace, handling: Handling, last: int, in_port: str) -> None:
-        self._walk.examined.setdefault(pending.bridge, set()).update(handling.examined)
         if handling.to_controller or "tcp_flags" in handling.examined:
             self._hosts.apps.may_read_flags = True
         ports = self._hosts.datapath_ports(pending.bridge)
@@ -145,6 +144,7 @@ class ControllerWalker(Walker):
         walk = self._walk
         if pending.crossing is not None:
             walk.crossings[len(walk.steps)] = pending.crossing
+        walk.examined.setdefault(pending.bridge, set()).update(handling.examined)
         walk.controlled.update(enumerate(handling.steps, len(walk.steps)))
         blank = TraceStep(pending.bridge, table=0, match=pending.flow, priority=None, cookie=0, actions=())
         self._append_steps([blank] * len(handling.steps), pending.after)
