@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import re
 import socket
 import struct
 import termios
@@ -137,12 +138,23 @@ def empty_caches() -> None:
         run_in_namespace(f"h{host}", partial(forget_neighbours, "eth0", addresses))
 
 
+def meet_conditions(sentence: str, port: int) -> int:
+    """Make true what a trace has assumed and nothing else, and return the port for the client."""
+    chooses_labels = "the flow label is 0" not in sentence
+    setting = Path("/proc/sys/net/ipv6/auto_flowlabels")
+    for host in GRAPH:
+        run_in_namespace(f"h{host}", partial(setting.write_text, str(int(chooses_labels))))
+    assumed = re.search(r"the client's port is (\d+)", sentence)
+    return int(assumed[1]) if assumed else port
+
+
 def classify(view: dict) -> str:
+    """Return the answer of a trace for the case that its conditions are met."""
     way = view.get("obstacle") or view.get("back") or view["forth"]
-    if view["delivered"]:
+    if way["verdict"] == "unknown":
+        return "unknown"
+    if view["delivered"] or (view["uncertain"] and way["verdict"] == "delivered"):
         return "works"
-    if view["uncertain"]:
-        return "conditional"
     if any(path["verdict"] == "delivered" for path in way["paths"]) or way["untraced_paths"]:
         return "by hash"
     return f"needs {way['packet'].partition(',')[0].removesuffix('6')}" if view.get("obstacle") else "lost"
@@ -170,21 +182,28 @@ def test_a_trace_succeeds_exactly_if_a_real_connection_works(
             source, to = random.sample(list(GRAPH), 2)
             version = random.choice((4, 6))
             request = {"source": f"h{source}", "to": f"h{to}", "version": version}
-            attempt = partial(pings, settle, source, to, version)
+            port = 0
             if random.random() < 0.6:
                 port = random.randrange(32768, 50000)
                 request |= {"protocol": "tcp", "port": 80} | random.choice(({}, {"source_port": port}))
-                attempt = partial(connects, settle, source, to, version, port)
             response = http.post("/trace", json=request)
             assert response.is_success, response.text + stack.log()[-3000:]
-            answer = classify(response.json())
-            works = attempt()
+            view = response.json()
+            answer = classify(view)
+            port = meet_conditions(view["sentence"], port)
+            if "port" in request:
+                works = connects(settle, source, to, version, port)
+            else:
+                works = pings(settle, source, to, version)
             settle()
             tally[answer] += 1
-            if answer not in ("conditional", "by hash") and works != (answer == "works"):
+            if view["uncertain"]:
+                tally["conditional"] += 1
+            if answer not in ("unknown", "by hash") and works != (answer == "works"):
                 flows = [stack.ofctl("dump-flows", f"s{bridge}", "--no-stats") for bridge in GRAPH]
-                wrong.append("\n".join([f"{number}, {request}: {response.json()['sentence']}", *flows]))
+                wrong.append("\n".join([f"{number}, {request}: {view['sentence']}", *flows]))
     print(tally, len(wrong), *wrong[:8], sep="\n")
     assert not wrong
     assert tally.keys() >= {"works", "lost", "needs arp", "needs icmp", "needs tcp", "conditional"}
     assert tally["conditional"] + tally["by hash"] < traces / 3
+    assert not tally["unknown"]
