@@ -14,7 +14,9 @@ from vswitchctl.drivers.firewall_chains import find_dropping_chains
 from vswitchctl.drivers.netlink import bridge_guard, nftables_copy
 from vswitchctl.drivers.netlink.nftables_copy import find_owned_tables
 from vswitchctl.drivers.through_host.held_copy import HeldCopy, release_copies
-from vswitchctl.drivers.through_host.table import NAME, Table
+from vswitchctl.drivers.through_host.table import NAME, Table, list_ruleset
+from vswitchctl.drivers.transit_rules import find_transit_chains
+from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.features.through_host.runtime import _describe_missing_copy
 
 pytestmark = pytest.mark.ci
@@ -32,6 +34,14 @@ chain forward {{
 }}
 chain ports {{ tcp dport {{ {PORTS}, 7000-7009, 7010, 65535 }} drop; }}
 chain postrouting {{ type nat hook postrouting priority srcnat; iifgroup 7 masquerade; }}
+"""
+RELOAD = """
+flush ruleset
+table inet filter {
+    chain input { type filter hook input priority filter; }
+    chain forward { type filter hook forward priority filter; policy drop; }
+    chain output { type filter hook output priority filter; }
+}
 """
 
 
@@ -84,13 +94,17 @@ def test_a_saved_ruleset_loads_beside_the_copy(copy, tmp_path):
 
 @pytest.mark.parametrize("is_copy_last", [False, True])
 def test_the_chains_of_a_firewall_are_found_beside_the_copy(table, copy, is_copy_last):
-    """nft 1.0.6 lists a wrong value as the flags of the copy, but the rest of its JSON must be right."""
+    """nft 1.0.6 reads freed memory for the flags of the copy, with a result that depends on the ruleset."""
     if not is_copy_last:
         copy.update()
     run("nft", "table ip other { chain last { type filter hook forward priority 0; policy drop; }; }")
     assert table.is_intact()
     copy.update()
     assert holder() and find_dropping_chains("forward") == ([("ip", "other", "last")], [])
+    run("nft", RELOAD)
+    assert find_dropping_chains("forward") == ([("inet", "filter", "forward")], [])
+    table.load(RULES)
+    assert find_transit_chains() == (["inet filter forward"], [], "")
 
 
 def test_new_rules_and_a_new_daemon_replace_the_copy_but_a_flush_does_not(table, copy):
@@ -143,3 +157,14 @@ def test_a_refused_table_for_linux_bridges_is_found_without_creating_one(monkeyp
     assert bridge_guard.find_refusal() is None and not bridge_guard.is_guarded()
     monkeypatch.setattr(bridge_guard, "NF_BR_POST_ROUTING", 30)  # No kernel knows this hook.
     assert bridge_guard.find_refusal()
+
+
+def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
+    copy.update()
+    run("nft", "flush", "ruleset")
+    run("nft", "table inet filter { chain forward { type filter hook forward priority 0; policy drop; }; }")
+    assert find_owned_tables()
+    # nft reads freed memory when it prints the copy, and only sometimes fails.
+    assert [entry["table"]["name"] for entry in list_ruleset() if "table" in entry] == ["filter"]
+    assert list(map(str, find_dropping_chains("forward").by_default)) == ["inet filter forward"]
+    assert find_transit_chains().routed == ["inet filter forward"]

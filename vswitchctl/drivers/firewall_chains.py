@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.drivers.netlink.nftables import has_any_table
-from vswitchctl.drivers.through_host.table import NAME, list_ruleset
+from vswitchctl.drivers.through_host.table import list_ruleset
 from vswitchctl.errors import ApplyError
 
 VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}
@@ -53,7 +53,7 @@ def find_dropping_chains(*hooks: str) -> DroppingChains:
     found = DroppingChains([], [])
     try:
         objects = list_ruleset()
-    except (ApplyError, ValueError):  # nft is missing, the caller is not root, or the output is not JSON.
+    except ApplyError:  # nft is missing, or the caller is not root.
         return found
     rules = defaultdict[Chain, list[list[dict[str, Any]]]](list)
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
@@ -62,7 +62,7 @@ def find_dropping_chains(*hooks: str) -> DroppingChains:
         chain = Chain(base["family"], base["table"], base["name"])
         if base.get("hook") not in hooks or chain.family not in VERSIONS_OF_FAMILY:
             continue
-        if chain.table.startswith(NAME) or chain.table == "firewalld":
+        if chain.table == "firewalld":
             continue
         drops = _find_drops(chain, rules, {})
         if base.get("policy") == "drop" or True in drops:

@@ -52,8 +52,24 @@ def has_fib() -> bool:
 
 
 def list_ruleset() -> list[dict[str, Any]]:
-    """Return the objects of all tables, without the elements of sets. Raises ApplyError."""
-    return list(json.loads(_nft("--json", "--terse", "list", "ruleset"))["nftables"])
+    """Return the objects of all other tables, without the elements of sets. Raises ApplyError.
+
+    nft 1.0.6 can garble its JSON from a table with a flag onwards, so the held copy must never be listed.
+    """
+    chains = [entry["chain"] for entry in _list({"chains": {}}) if "chain" in entry]
+    objects = []
+    for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
+        if not name.startswith(NAME):
+            objects += _list({"table": {"family": family, "name": name}})
+    return objects
+
+
+def _list(what: dict[str, Any]) -> list[dict[str, Any]]:
+    command = json.dumps({"nftables": [{"list": what}]})
+    try:
+        return list(json.loads(_nft("--json", "--terse", "-f", "-", script=command))["nftables"])
+    except ValueError as error:
+        raise ApplyError(f"nft printed invalid JSON: {error}") from error
 
 
 def table_exists() -> bool:
