@@ -30,6 +30,14 @@ LAN = f"""
 ip netns add lan; ip link add eth0 up type veth peer name eth0 netns lan
 ip -n lan address add {OUTSIDE}/24 dev eth0; ip -n lan link set eth0 up
 """
+OTHER_MACHINE = """
+ip netns add box; ip link add box0 up master virbr0 type veth peer name eth0 netns box
+ip -n box link set eth0 up
+"""
+ASK_FOR_A_LEASE = """
+(sleep 2; busybox udhcpc -fqn -t 5 -i eth0 -s /bin/true) &
+timeout 12 tcpdump -Z root -lnvi eth0 udp src port 67; wait
+"""
 NAT_WITHOUT_IPTABLES = """
 mount --bind /bin/true /usr/sbin/iptables
 nft 'table ip libvirt { chain out { type nat hook postrouting priority 100
@@ -161,11 +169,24 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
 
     host.run("ip", "link", "set", "virbr0", "address", "52:54:00:00:00:99")
     until(lambda: "Correct the network's key 'adopted'" in stack.call("status").stdout, "status notices")
+    stack.apply_text(text.replace("libvirt: default", "libvirt: Default"))
+    until(lambda: "has no network 'Default'" in stack.call("status").stdout, "status notices the name")
+
+
+def test_another_machine_on_the_bridge_still_gets_its_lease_from_libvirt(host, stack):
+    start_default(host)
+    adopt(host, "default")
+    host.run("sh", "-ec", OTHER_MACHINE)
+    until(lambda: re.search("box0.*forwarding", host.run("bridge", "link")), "the port forwards")
+    # A NAK of the topology's service need not arrive first, so look at all replies.
+    said = host.run("ip", "netns", "exec", "box", "sh", "-c", ASK_FOR_A_LEASE)
+    assert "length 1: ACK" in said, said
+    assert "NACK" not in said, said
 
 
 @pytest.mark.alone
 def test_a_vm_waits_for_the_spanning_tree_even_if_the_daemon_crashes(host, stack):
-    bridge = "ip link add br0 up type bridge forward_delay 400; ip link set eth0 master br0"
+    bridge = "ip link add br0 up type bridge forward_delay 800; ip link set eth0 master br0"
     host.run("sh", "-ec", f"{LAN} {bridge}; ip address add {HOST}/24 dev br0")
     guest = boot(host, "web", "192.0.2.21/24", "bridge", "br0")
     host.run("ip", "link", "set", "br0", "type", "bridge", "stp_state", "1")
@@ -174,11 +195,14 @@ def test_a_vm_waits_for_the_spanning_tree_even_if_the_daemon_crashes(host, stack
     file.write_text(stack.get("/vms:adoption?name=br0")["text"])
     stack.cli("apply", str(file), "--yes", "--no-wait")
     until(lambda: re.search("listening|learning", host.run("bridge", "link")), "the link waits")
+    until(lambda: stack.get("/topologies:parts")[0]["is_awaited"], "the daemon waits too")
+    assert not stack.get("/status")["problems"]
     stack.kill_daemon()
     stack.cli("up")
     stack.cli("apply", str(file), "--yes")
     assert host.master(host.tap("web", MACS["web"])) == ""
     stack.cli("ping", "host", "web")
+    assert "access.opened" not in stack.cli("events")
     stack.cli("destroy", "br0", "--yes")
     assert_short_pauses(guest, HOST, OUTSIDE)
     assert host.links()["br0"]["linkinfo"]["info_data"]["stp_state"] == 1
@@ -233,6 +257,7 @@ def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
     for command, undo, expected in (
         ("ip rule add iif virbr0 prohibit", "ip rule delete iif virbr0", "routing rules"),
         (f"nft 'table inet own {rule}'", "nft delete table inet own", "firewall rules in inet own c"),
+        (f"nft 'table ip libvirt_own {rule}'", "nft delete table libvirt_own", "rules in ip libvirt_own c"),
         (f"nft 'table bridge own {rule}'", "nft delete table bridge own", "such rules in bridge own c"),
         ("iptables -I LIBVIRT_FWO -i virbr0 -j DROP", "iptables -D LIBVIRT_FWO 1", "ip filter LIBVIRT_FWO"),
     ):

@@ -213,6 +213,8 @@ def _settings_file(
             "local=/vswitchctl-health/" if asks_libvirt else "domain-needed",
             "no-ping",
             "dhcp-authoritative",
+            # Do not refuse the leases that libvirt gives to the other machines on its bridge.
+            "dhcp-ignore=tag:!known" if network.host_ip else "",
             "leasefile-ro",
             "dhcp-lease-max=65536",
             "quiet-dhcp",
