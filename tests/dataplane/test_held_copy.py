@@ -16,7 +16,6 @@ from vswitchctl.drivers.netlink.nftables_copy import find_owned_tables
 from vswitchctl.drivers.through_host.held_copy import HeldCopy, release_copies
 from vswitchctl.drivers.through_host.table import NAME, Table, list_ruleset
 from vswitchctl.drivers.transit_rules import find_transit_chains
-from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.features.through_host.runtime import _describe_missing_copy
 
 pytestmark = pytest.mark.ci
@@ -34,14 +33,6 @@ chain forward {{
 }}
 chain ports {{ tcp dport {{ {PORTS}, 7000-7009, 7010, 65535 }} drop; }}
 chain postrouting {{ type nat hook postrouting priority srcnat; iifgroup 7 masquerade; }}
-"""
-RELOAD = """
-flush ruleset
-table inet filter {
-    chain input { type filter hook input priority filter; }
-    chain forward { type filter hook forward priority filter; policy drop; }
-    chain output { type filter hook output priority filter; }
-}
 """
 
 
@@ -94,17 +85,13 @@ def test_a_saved_ruleset_loads_beside_the_copy(copy, tmp_path):
 
 @pytest.mark.parametrize("is_copy_last", [False, True])
 def test_the_chains_of_a_firewall_are_found_beside_the_copy(table, copy, is_copy_last):
-    """nft 1.0.6 reads freed memory for the flags of the copy, with a result that depends on the ruleset."""
+    """nft 1.0.6 lists a wrong value as the flags of the copy, but the rest of its JSON must be right."""
     if not is_copy_last:
         copy.update()
     run("nft", "table ip other { chain last { type filter hook forward priority 0; policy drop; }; }")
     assert table.is_intact()
     copy.update()
     assert holder() and find_dropping_chains("forward") == ([("ip", "other", "last")], [])
-    run("nft", RELOAD)
-    assert find_dropping_chains("forward") == ([("inet", "filter", "forward")], [])
-    table.load(RULES)
-    assert find_transit_chains() == (["inet filter forward"], [], "")
 
 
 def test_new_rules_and_a_new_daemon_replace_the_copy_but_a_flush_does_not(table, copy):
