@@ -74,6 +74,8 @@ def test_only_a_router_with_an_ipv6_route_is_open(stack, tmp_path, next_hop):
         assert "From 2001:db8::2 icmp_seq=1 Packet too big: mtu=1400" in large
         forged = stack.call("trace", "wan0", "red1", "--packet", "ipv6_src=2001:db8:1::99").stdout
         assert "does not forward packets from this source address" in " ".join(forged.split())
+        assert " 0 received" in run("sh", "-c", "ip netns exec red1 ping -c1 -W1 2001:db8::2 || true")
+        assert "only to the outside" in stack.json("trace", "red1", "2001:db8::2", code=2)["sentence"]
         view = stack.json("verify", "t")
         assert view["differences"] == []
         assert any("undecided" in cell["why"] for cell in view["cells"]), "the next hop is outside"
