@@ -7,7 +7,6 @@ UDP replies, and records the pings that it receives. Both `verify --probe` and `
 from __future__ import annotations
 
 import errno
-import resource
 import secrets
 import selectors
 import socket
@@ -36,6 +35,7 @@ from vswitchctl.model.document.nodes import has_own_namespace
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP, UDP
 from vswitchctl.model.topology import Interface, Namespace, Topology
+from vswitchctl.runtime.file_limit import raise_file_limit
 from vswitchctl.topology.queries.traffic_classes import ECHO, ECHO_REPLY, Traffic, source_ports
 
 IP_FREEBIND = 15
@@ -52,9 +52,6 @@ SO_TIMESTAMPNS = 35
 _TIMESPEC = struct.Struct("ll")
 
 BACKLOG = 1024
-MAX_OPEN_FILES = 65536
-"""The probe raises its limit of open files to this number, because each connection needs a socket."""
-
 _HEADER = struct.Struct("!4s8sI")
 """The header of a probe payload: a magic value, a random ID of the test run, and a probe number."""
 _MAGIC = b"vswt"
@@ -140,7 +137,7 @@ def probe_traffic(
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
-    _raise_open_file_limit()
+    raise_file_limit()  # Each connection needs a socket.
     with ExitStack() as stack:
         exchange = Exchange(topology, questions, absent, stack)
         for error in exchange.missing.values():
@@ -187,13 +184,6 @@ def _receive_with_times(sock: socket.socket) -> Iterator[tuple[bytes, float]]:
             packet, [(_level, _type, timestamp)], *_ = sock.recvmsg(2048, socket.CMSG_SPACE(_TIMESPEC.size))
             seconds, nanoseconds = _TIMESPEC.unpack(timestamp)
             yield packet, seconds + nanoseconds / 1e9
-
-
-def _raise_open_file_limit() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    limit = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
-    if soft < limit:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
 
 class Exchange:
