@@ -20,6 +20,9 @@ _HASH_MASK = re.compile(r"^Megaflow: .*dp_hash=\w+/(\w+)", re.MULTILINE)
 _PUSH_VLAN = re.compile(r"push_vlan\((?:tpid=\w+,)?vid=(\d+),pcp=(\d)\)")
 _SET = re.compile(r"set\((\w+)\((.*)\)\)")
 _WITHOUT_EFFECT = re.compile(r"drop|meter\(|set\(skb_|.*\bsFlow\(")
+_INVALID_TTL = "controller(reason=2,"
+"""`dec_ttl` discards a packet with OFPR_INVALID_TTL, which a controller gets only if it has asked for it."""
+
 _MAX_HASHES = 256
 """A select group tells at most this many hashes apart (ofproto/ofproto-dpif.c)."""
 
@@ -103,6 +106,8 @@ def _execute(handling: Handling, actions: str, fields: dict[str, str]) -> None:
             handling.copies.append((int(action), fields))
         elif action.startswith("clone("):
             _execute(handling, action.removeprefix("clone(").removesuffix(")"), fields)
+        elif _INVALID_TTL in action:
+            handling.drop_reason = "the TTL of the packet runs out"
         elif action.startswith(("userspace(", "sample(")) and "controller(" in action:
             handling.to_controller = fields
         elif rewritten := _rewrite(action, fields):

@@ -30,6 +30,8 @@ TraceExchange = Callable[[TraceRequest, Headers], TraceView]
 
 _LATER_SEGMENTS = {"acknowledgement": ACK, "data": PSH | ACK}
 _ARRIVED = ("delivered", "answered")
+_SUGGESTED = ("nw_dst", "ipv6_dst", "tcp_src", "tcp_dst", "udp_src", "udp_dst")
+"""The headers that a suggested command can set."""
 
 
 class _Leg(NamedTuple):
@@ -48,6 +50,7 @@ class ControlledConnection:
         self._hosts = hosts
         self._source = source
         self._packet: Packet | None = None
+        self._has_custom_headers = False
         self.neighbours = neighbours
 
     def build_packet(self, request: TraceRequest, headers: Headers, to: Sender | None) -> Packet:
@@ -76,6 +79,7 @@ class ControlledConnection:
         return self._packet
 
     def trace(self, exchange: TraceExchange, request: TraceRequest, headers: Headers) -> TraceView:
+        self._has_custom_headers = any(value and name not in _SUGGESTED for name, value in headers.items())
         try:
             view = exchange(request, headers)
         except _Unresolved:
@@ -156,14 +160,14 @@ class ControlledConnection:
             if cached.owner:
                 hint += f", which is not that of {cached.owner}"
             if fresh.mac == cached.mac:
-                *_, answer = fresh.ways.values()
-                hint += f", from the controller's answer{lines_suffix(answer.hops[-1].installed_by)}"
+                hint += f", from the controller's answer{lines_suffix(fresh.answered_by)}"
             yield hint
 
     def _suggest_command(self, *, needs_server: bool) -> str:
         packet = self._packet
         if (
             packet is None
+            or self._has_custom_headers
             or not packet.has_answer
             or "sctp_dst" in packet.fields
             or not self._source.is_endpoint
@@ -175,12 +179,32 @@ class ControlledConnection:
         for protocol in ("tcp", "udp"):
             if port := packet.fields.get(f"{protocol}_dst"):
                 command = f"timeout 3 bash -c 'echo >/dev/{protocol}/{address}/{port}'"
+                if f"{protocol}_src" not in packet.assumed and not self._hosts.apps.client_port:
+                    command = _send_from_port(packet, protocol)
                 if needs_server:
                     advice = "; to send one, start a server that answers on that port, and run"
         node = split_end(self._source.end).node
         if self._source.topology.nodes[node].kind != "namespace":
             return f"{advice} in {node}: {command}"
         return f"{advice}: vswitchctl exec {shell_word(node)} {command}"
+
+
+def _send_from_port(packet: Packet, protocol: str) -> str:
+    """Return a command that sends from the packet's source port, which bash cannot choose."""
+    _, address = packet.addresses
+    family = "AF_INET6" if packet.ip_version == 6 else "AF_INET"
+    kind = "SOCK_STREAM" if protocol == "tcp" else "SOCK_DGRAM"
+    source_port = packet.fields[f"{protocol}_src"]
+    port = packet.fields[f"{protocol}_dst"]
+    statements = (
+        "from socket import *",
+        f"s = socket({family}, {kind})",
+        "s.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1)",
+        f's.bind(("", {source_port}))',
+        f's.connect(("{address}", {port}))',
+        's.send(b"x")',
+    )
+    return f"timeout 3 python3 -c '{'; '.join(statements)}'"
 
 
 def _is_new(request: TraceRequest) -> bool:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from ipaddress import IPv6Address
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.tracing.controlled.apps import PACKET_OUT
+from vswitchctl.diagnostics.tracing.controlled.report import controlled_hop
 from vswitchctl.diagnostics.tracing.entry import Sender, find_sender
 from vswitchctl.diagnostics.tracing.first_hop import (
     BROADCAST,
@@ -30,12 +33,15 @@ TraceDirection = Callable[[Hosts, Packet, Sender, str, Destination], tuple[Way, 
 _SOLICITED_NODES = IPv6Address("ff02::1:ff00:0")
 """A solicitation goes to this prefix with the last 24 bits of its target (RFC 4291 section 2.7.1)."""
 
+_SETS_ANNOUNCED_MAC = re.compile(r"->\w*(arp_sha|nd_tll)", re.IGNORECASE)
+
 
 @dataclass
 class Resolution:
     """The search of `asker` for the MAC address of `address`.
 
-    `ways` has the packets by their descriptions, and `mac` is empty unless an answer arrives.
+    `ways` has the packets by their descriptions, and `mac` is empty unless an answer arrives. `answered_by`
+    has the lines of the app that has put this address into the answer.
     """
 
     asker: Sender
@@ -43,6 +49,7 @@ class Resolution:
     address: str
     owner: str
     mac: str = ""
+    answered_by: tuple[str, ...] = ()
     is_cached: bool = False
     ways: dict[str, Way] = field(default_factory=dict)
 
@@ -116,6 +123,17 @@ class Neighbours:
             resolution.ways[f"the {noun} of {owner} to {asker.end}"] = way
         if way.verdict == "delivered":
             _, resolution.mac = Packet(walk.arrived[asker.end]).announced
+            resolution.answered_by = self._find_answering_lines(resolution, walk)
+
+    def _find_answering_lines(self, resolution: Resolution, walk: Walk) -> tuple[str, ...]:
+        """Return the lines of the first step that gives the answer, because later ones only forward it."""
+        numbers = walk.way_to(walk.reached[resolution.asker.end])
+        for step in filter(None, map(walk.controlled.get, numbers)):
+            announced = Packet.from_text(step.match).announced if step.table == PACKET_OUT else None
+            sets_mac = any(map(_SETS_ANNOUNCED_MAC.search, step.actions))
+            if sets_mac or announced == (resolution.address, resolution.mac):
+                return controlled_hop(self._hosts, step).installed_by
+        return ()
 
 
 def _find_next_hop(asker: Sender, destination: str) -> str:

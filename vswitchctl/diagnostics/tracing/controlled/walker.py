@@ -19,6 +19,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.equal_paths import lookup_of
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.namespace_state import has_address
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import PendingTrace, Walker
 from vswitchctl.diagnostics.tracing.translations import TRANSLATED_FIELDS
@@ -180,7 +181,9 @@ class ControllerWalker(Walker):
         own = self._topology.endpoints()[end].bare_ips
         _, original = self._packet.addresses
         _, address = replace(self._packet, fields=fields).addresses
-        return f"the destination address {address}" if original in own and address not in own else ""
+        if original not in own or address in own or has_address(self._hosts, self._topology, end, address):
+            return ""
+        return f"the destination address {address}"
 
     def _find_neighbour_mismatch(self, end: str, fields: dict[str, str]) -> str:
         """Return the header for which ARP or neighbour discovery does not serve its purpose, or ''."""
