@@ -19,6 +19,7 @@ from vswitchctl.features.libvirt_networks.health_adopted import observe_adopted
 from vswitchctl.features.libvirt_networks.health_overlaps import check_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
+from vswitchctl.features.libvirt_networks.lost_nat import observe_lost_nat
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -161,6 +162,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(observe_names, ("vm-name",), order=130),
             Check(partial(observe_definitions, sources.loop), ("libvirt",)),
             Check(partial(observe_adopted, sources.loop), ("libvirt",)),
+            Check(partial(observe_lost_nat, sources.loop), ("libvirt",)),
             Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
             check_on_request(partial(check_overlaps, sources.loop)),
         ),

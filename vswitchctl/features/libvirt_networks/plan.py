@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
+from vswitchctl.features.libvirt_networks.lost_nat import lost_nat_interruptions
 from vswitchctl.features.libvirt_networks.network_state import (
     find_network_users,
     find_obstacle,
@@ -114,6 +115,9 @@ def renumbered_interfaces(change: HostChange) -> Iterator[InterruptionView]:
             )
 
 
-HOOKS = PlanHooks(
-    interruptions=renumbered_interfaces, plan_apply=plan_networks, plan_destroy=removed_networks
-)
+def _interruptions(change: HostChange) -> Iterator[InterruptionView]:
+    yield from renumbered_interfaces(change)
+    yield from lost_nat_interruptions(change)
+
+
+HOOKS = PlanHooks(interruptions=_interruptions, plan_apply=plan_networks, plan_destroy=removed_networks)

@@ -12,7 +12,6 @@ from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.drivers.through_host.connections import list_masqueraded
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import (
@@ -21,9 +20,9 @@ from vswitchctl.model.views.interruptions import (
     InterruptionView,
     describe_cut,
 )
+from vswitchctl.topology.queries.adopted import has_own_nat
 from vswitchctl.topology.queries.assigned_addresses import assignees
 from vswitchctl.topology.queries.desired_libvirt_networks import list_joinable_networks
-from vswitchctl.topology.queries.routing import find_router
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -38,9 +37,8 @@ def adoption_interruptions(plan: HostPlan) -> Iterator[InterruptionView]:
                 if (nic.type, nic.source) == ("network", network.name) and plan.taps.get(nic.device):
                     arriving[plan.taps[nic.device]].add(domain.name)
         name = Section.NETWORKS.name_of(owner.entity)
-        router = find_router(topology, name)
         # The NAT changes hands when the router gets its outside network, which can be after the adoption.
-        if router is not None and router.outside and not _has_nat(plan.before, name):
+        if has_own_nat(plan.stored, name) and not has_own_nat(plan.before, name):
             yield from _cut_connections(topology, name)
     for bridge, names in arriving.items():
         yield InterruptionView(
@@ -49,11 +47,6 @@ def adoption_interruptions(plan: HostPlan) -> Iterator[InterruptionView]:
             "forwards, which pauses the traffic briefly. Afterwards, VLAN tags need 'trunk', and an ACL "
             "passes only IP and ARP",
         )
-
-
-def _has_nat(stored: Stored | None, network: str) -> bool:
-    router = find_router(stored.topology, network) if stored else None
-    return router is not None and router.outside is not None
 
 
 def _find_awaited_vms(plan: HostPlan) -> defaultdict[str, set[str]]:

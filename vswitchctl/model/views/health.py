@@ -52,6 +52,9 @@ FOREIGN_FLOWS = "foreign-flows:"
 LINK = "link:"
 """The start of the root cause IDs that mean "this link between two bridges has failed or is held down"."""
 
+LOST_NAT = "lost-nat:"
+"""The start of the root cause IDs that mean "libvirt no longer translates for this adopted network"."""
+
 
 class Blockage(View):
     """A filter that describes which packets are lost because of a fault.

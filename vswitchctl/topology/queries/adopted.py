@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import external_bridges
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Interface, LinuxBridge, Topology
+from vswitchctl.topology.queries.routing import find_router
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 
@@ -24,6 +26,12 @@ def find_former_bridge(topology: Topology, nic: Interface) -> str:
     if isinstance(nic, JoinedInterface) and topology.networks[nic.network].adopted is None:
         return ""
     return find_external_bridge(topology, nic.network)
+
+
+def has_own_nat(stored: Stored | None, network: str) -> bool:
+    """Check whether the router of a network translates in place of libvirt."""
+    router = find_router(stored.topology, network) if stored else None
+    return router is not None and router.outside is not None
 
 
 @derived("nodes")

@@ -1,0 +1,50 @@
+"""Check whether the host's firewall translates the packets of a subnet."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator
+from ipaddress import ip_network
+from typing import Any, Final
+
+from vswitchctl.distribution import locate_program
+from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
+from vswitchctl.errors import ApplyError
+
+_ANY_SOURCE: Final = "0.0.0.0/0"
+_SOURCE_FIELD: Final = {"payload": {"protocol": "ip", "field": "saddr"}}
+
+
+def lacks_source_nat(subnet: str) -> bool:
+    """Return True only if the firewall can be read, and no rule but vswitchctl's can apply to the subnet."""
+    try:
+        sources = [*_nftables_sources(), *_iptables_sources()]
+    except (ApplyError, OSError, subprocess.SubprocessError):
+        return False
+    return not any(ip_network(source, strict=False).overlaps(ip_network(subnet)) for source in sources)
+
+
+def _nftables_sources() -> Iterator[str]:
+    for rule in (entry["rule"] for entry in list_ruleset() if "rule" in entry):
+        translates = any(statement.keys() & {"masquerade", "snat"} for statement in rule["expr"])
+        if translates and rule["family"] != "ip6":
+            yield _find_source(rule["expr"])
+
+
+def _find_source(statements: list[dict[str, Any]]) -> str:
+    for statement in statements:
+        match statement.get("match"):
+            case {"op": "==", "left": field, "right": {"prefix": prefix}} if field == _SOURCE_FIELD:
+                return f"{prefix['addr']}/{prefix['len']}"
+    return _ANY_SOURCE
+
+
+def _iptables_sources() -> Iterator[str]:
+    program = locate_program("iptables-save")
+    if program is None:
+        return
+    for line in subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines():
+        if re.search(r" -j (MASQUERADE|SNAT)\b", line):
+            source = re.match(r"-A \S+ -s ([\d.]+/\d+) ", line)
+            yield source[1] if source else _ANY_SOURCE
