@@ -17,6 +17,7 @@ from vswitchctl.runtime.time_scale import scaled
 GATEWAY, HOST, OUTSIDE = "192.168.122.1", "192.0.2.10", "192.0.2.1"
 ADDRESSES = {"web": "192.168.122.20", "fixed": "192.168.122.254"}
 MACS = {name: f"52:54:00:aa:00:0{number}" for number, name in enumerate([*ADDRESSES, "db", "late"])}
+RESTORE_NAT = "systemctl restart libvirtd"
 INTERVAL = min(scaled(0.1), 0.25)
 
 DEFAULT = f"""
@@ -37,6 +38,9 @@ ip -n box link set eth0 up
 ASK_FOR_A_LEASE = """
 (sleep 2; busybox udhcpc -fqn -t 5 -i eth0 -s /bin/true) &
 timeout 12 tcpdump -Z root -lnvi eth0 udp src port 67; wait
+"""
+OTHER_NAT = """
+table ip own { chain out { type nat hook postrouting priority 100; ip saddr 172.17.0.0/16 masquerade; }; }
 """
 NAT_WITHOUT_IPTABLES = """
 mount --bind /bin/true /usr/sbin/iptables
@@ -143,6 +147,13 @@ def test_three_vms_on_default_are_adopted_and_given_back(host, stack):
     assert definitions == [host.virsh(command, "default") for command in ("net-dumpxml", "net-info")]
 
 
+def assert_forward_works_inside(host, guest):
+    assert "inside" in guest.run(f"(echo inside; sleep {scaled(2)}) | timeout 20 nc {HOST} 7007")[1]
+    for source in ("late", "host"):
+        said = host.stack.cli("trace", source, HOST, "--tcp", "7007")
+        assert "reaches late" in said and "the reply comes back" in said, said
+
+
 def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     start_default(host)
     adopt(host, "default")
@@ -157,12 +168,18 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     for command in (f"trace late {OUTSIDE}", "trace host late", "trace late host", "ping host late"):
         stack.cli(*command.split())
     assert "access.opened" not in stack.cli("events")
+    assert RESTORE_NAT not in stack.call("destroy", "default").stdout
 
     text = (host.directory / "adopted.yaml").read_text()
     stack.apply_text(text.replace("  edge:\n", "  edge:\n    forwards: {port: 7007, to: 'default/late:7'}\n"))
     for client in (host.machine.path("/run/netns/lan"), own_namespace(host)):
         with connect(client, HOST, 7007, scaled(10)) as connection:
             assert_echoes(connection, "forwarded")
+    assert_forward_works_inside(host, guest)
+    host.run("nft", "flush", "ruleset")
+    assert_forward_works_inside(host, guest)
+    assert not stack.get("/status")["problems"]
+    assert RESTORE_NAT in stack.call("destroy", "default").stdout
     stack.cli("acl", "add", "vms", "--from", "any", "--tcp", "80", "--action", "deny", "--yes")
     with pytest.raises(TimeoutError):
         connect(own_namespace(host), address, 80, 2).close()
@@ -274,6 +291,20 @@ def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
     assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
     host.run("iptables", "-D", *block)
     reaches(guest, OUTSIDE)
+
+    assert guest.succeeds("udhcpc -qn -s /lease")
+    until(lambda: not stack.call("trace", "web", OUTSIDE).returncode, "the VM has its assigned address")
+    assert RESTORE_NAT not in stack.call("status").stdout
+    host.run("nft", "flush", "ruleset")
+    host.run("nft", OTHER_NAT)
+    assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
+    until(lambda: RESTORE_NAT in stack.call("status").stdout, "status notices the missing NAT")
+    traced = stack.call("trace", "web", OUTSIDE)
+    assert traced.returncode and RESTORE_NAT in traced.stdout
+    stack.cli("trace", "web", HOST)
+    host.run("nft", OTHER_NAT.replace("172.17.0.0", "192.168.0.0"))
+    reaches(guest, OUTSIDE)
+    until(lambda: RESTORE_NAT not in stack.call("status").stdout, "status accepts the owner's NAT")
 
 
 def test_the_former_address_of_a_bridged_vm_can_go_to_another_machine(host, stack):

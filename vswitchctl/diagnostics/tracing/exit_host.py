@@ -12,12 +12,15 @@ from ipaddress import ip_address, ip_interface
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.host_bridges import list_host_bridges
+from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of, protocol_and_port
 from vswitchctl.drivers.through_host.exit_routes import find_exit_ways, find_inbound_obstacle, find_obstacle
 from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
+from vswitchctl.model.views.health import LOST_NAT
 from vswitchctl.model.views.trace import TraceRequest, TraceView, Verdict, Way
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes, uplinks_of
@@ -27,19 +30,22 @@ TraceInward = Callable[[str, str, str], TraceView]
 """Traces the packet from an uplink. The arguments are the uplink, the source IP and the destination IP."""
 
 
-def with_forwarded_destination(
+def with_port_forward(
     request: TraceRequest, headers: Headers, source: Sender, host: str
-) -> TraceRequest:
-    """Translate the host's address in a trace that starts at the uplink of a router behind this host."""
+) -> tuple[TraceRequest, Headers]:
+    """Translate the host's addresses in a trace that starts at the uplink of a router behind this host."""
     address = address_of(request.to)
     if not address:
-        return request
+        return request, headers
     protocol, port = protocol_and_port(request, headers)
     for exit_ in exits_on(source.stored, host):
         if exit_.uplink == source.end and _forwards(exit_, ip_address(address), protocol, port):
             ipv4_transit = exit_.transits[0]
-            return request.model_copy(update={"to": str(ipv4_transit.router)})
-    return request
+            sender = address_of(headers.get("nw_src"))
+            if sender and any(ip_address(sender) in prefix for prefix in exit_.bridged):
+                headers = {**headers, "nw_src": str(ipv4_transit.host)}
+            return request.model_copy(update={"to": str(ipv4_transit.router)}), headers
+    return request, headers
 
 
 def find_way_from_host(request: TraceRequest, intent: Intent, host: str) -> TraceRequest | None:
@@ -104,7 +110,7 @@ def follow_through_host(
     view: TraceView,
     arrived: Mapping[str, dict[str, str]],
     source: Sender,
-    intent: Intent,
+    hosts: Hosts,
     host: str,
     trace_inward: TraceInward,
     trace_back: Callable[[str], Way],
@@ -114,11 +120,14 @@ def follow_through_host(
     An exit connects a router to its host. The packet reaches the host through the exit `way_out`, and may
     return to a router through the exit `way_in`. `trace_back` traces the reply from an uplink to the source.
     """
-    way_out = next((exit_ for exit_ in find_exits(source.topology) if exit_.uplink in arrived), None)
+    end, way_out = _find_way_to_host(source, arrived)
+    is_bridged = type(source.topology.nodes.get(end)) is LinuxBridge
+    connection = Packet(arrived[end]).connection if end else None
+    if view.delivered and is_bridged:
+        view = _check_adopted_bridge(view, Packet(arrived[end]), end, source, hosts, host)
     if not view.delivered:
         return view
-    connection = Packet(arrived[way_out.uplink]).connection if way_out else None
-    if way_out is None or way_out.uplink == source.end or connection is None:
+    if way_out is None or end == source.end or connection is None:
         return _beyond_uplinks(view, arrived, source)
     sender = connection.source
     address = ip_address(connection.destination)
@@ -126,7 +135,7 @@ def follow_through_host(
     is_here = way_out in exits_on(source.stored, host)
     exit_host = host if is_here else (way_out.host or source.stored.home)
     # The host sends the packet back in if one of its exits has a port forward or a public prefix for it.
-    for topology_name, way_in in _list_exits(intent, exit_host):
+    for topology_name, way_in in _list_exits(hosts.names.intent, exit_host):
         is_forwarded = is_here and _forwards(way_in, address, protocol, int(connection.destination_port))
         if not is_forwarded and not _is_public(way_in, address):
             continue
@@ -138,12 +147,48 @@ def follow_through_host(
         inward_sender = str(transit.host) if is_masqueraded else sender
         inward_destination = str(transit.router) if is_forwarded else connection.destination
         joined = _joined(view, trace_inward(way_in.uplink, inward_sender, inward_destination), way_in.router)
-        has_reply = joined.delivered and joined.back is not None
-        return _with_last_leg(joined, trace_back(way_out.uplink)) if has_reply else joined
-    reason = find_obstacle(way_out, ip_address(sender), address) if is_here else ""
+        return _with_last_leg(joined, trace_back, end)
+    reason = find_obstacle(way_out, ip_address(sender), address) if is_here and not is_bridged else ""
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
     return _beyond_uplinks(view, arrived, source)
+
+
+def _find_way_to_host(source: Sender, arrived: Mapping[str, dict[str, str]]) -> tuple[str, Exit | None]:
+    """Return the uplink or adopted bridge by which a packet reaches a host, or '', and its router's exit."""
+    topology = source.topology
+    exits = find_exits(topology)
+    for exit_ in exits:
+        if exit_.uplink in arrived:
+            return exit_.uplink, exit_
+    for end, fields in arrived.items():
+        node = topology.nodes.get(end)
+        if type(node) is not LinuxBridge or end == source.end or "nw_dst" not in fields:
+            continue
+        adopted = topology.networks[node.network].adopted
+        if adopted is not None and fields.get("dl_dst") == adopted.mac:
+            return end, next((exit_ for exit_ in exits if (node.device or end) in exit_.bridges), None)
+    return "", None
+
+
+def _check_adopted_bridge(
+    view: TraceView, packet: Packet, node: str, source: Sender, hosts: Hosts, host: str
+) -> TraceView:
+    """Correct a trace that reaches this host through an adopted bridge, if no reply can be expected."""
+    bridge = next((one for one in list_host_bridges(source.stored, host) if one.node == node), None)
+    if bridge is None:
+        return view
+    sender, destination = map(ip_address, packet.addresses)
+    with RouteLookup() as lookup:
+        is_for_host = bool(lookup.devices_with(destination))
+        devices_back = lookup.way(sender).devices
+    if bridge.device.name not in devices_back:
+        return _undecided(view, f"the host has no route back to {sender} through {bridge.device.name}")
+    cause = f"{LOST_NAT}{host}:{source.topology.name}/{bridge.network}"
+    for fault in hosts.faults.of(host).all:
+        if fault.cause == cause and not is_for_host:
+            return _undecided(view, f"{fault.reason}. {fault.remedy}")
+    return view
 
 
 def _list_exits(intent: Intent, host: str) -> Iterator[tuple[str, Exit]]:
@@ -207,8 +252,11 @@ def _stopped(view: TraceView, verdict: str, sentence: str) -> TraceView:
     return view.model_copy(update={"sentence": sentence, "delivered": False, "forth": forth})
 
 
-def _with_last_leg(view: TraceView, reply: Way) -> TraceView:
-    """Correct a trace whose reply has reached the host, if it does not get from there to the source."""
+def _with_last_leg(view: TraceView, trace_back: Callable[[str], Way], end: str) -> TraceView:
+    """Correct a trace whose reply has reached the host, if it does not get from `end` to the source."""
+    if not view.delivered or view.back is None:
+        return view
+    reply = trace_back(end)
     if reply.verdict == "delivered":
         return view
     fate = "its fate is unknown" if reply.verdict == "unknown" else "it does not come back"

@@ -68,7 +68,7 @@ class Rules:
         for host_exit in self.exits:
             counters += inbound_counters(host_exit.device)
             counters += [probe_counter(host_exit.device, version) for version in INTERNET]
-        outer = join_ways(self.ways, 4).devices
+        entrances = join_ways(self.ways, 4).devices | self._adopted_bridges()
         # Each chain has a type with a hook, and rules. Without a type, a chain is reached only by jumps.
         chains = {
             "unless_stale": ("", self._unless_stale()),
@@ -82,7 +82,7 @@ class Rules:
                 "nat hook prerouting priority dstnat",
                 [
                     f"{FROM_ROUTER} jump ports",
-                    *_rule("iifname", map(_quoted, outer), "jump ports"),
+                    *_rule("iifname", map(_quoted, entrances), "jump ports"),
                     "jump named_ports",
                 ],
             ),
@@ -184,7 +184,9 @@ class Rules:
 
     def _masquerade(self) -> Iterator[str]:
         # The reply to a forwarded connection between endpoints must pass through the host too.
-        yield f"{FROM_ROUTER} {TO_ROUTER} ct status dnat masquerade"
+        hairpin = f"{TO_ROUTER} ct status dnat masquerade"
+        yield f"{FROM_ROUTER} {hairpin}"
+        yield from _rule("iifname", map(_quoted, self._adopted_bridges()), hairpin)
         yield from _by_family("saddr", self._masqueraded(), f"{FROM_ROUTER} masquerade")
         # The router would send its reply to these addresses of the host through an adopted bridge.
         for host_exit in self.exits:
@@ -197,6 +199,9 @@ class Rules:
                 not_default_way = "".join(f"oifname != {_quoted(device)} " for device in sorted(way.devices))
                 action = f'iifname "{host_exit.device}" oifgroup != {EXIT} {not_default_way}masquerade'
                 yield from _by_family("daddr", opened, action)
+
+    def _adopted_bridges(self) -> set[str]:
+        return {bridge for host_exit in self.exits for bridge in host_exit.bridges}
 
     def _masqueraded(self) -> list[AnyNetwork]:
         routers = [ip_network(transit.router) for host_exit in self.exits for transit in host_exit.transits]

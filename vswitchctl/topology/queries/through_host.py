@@ -12,6 +12,7 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import HOME, is_here, placement
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import HostPort, Router, Topology, Uplink
+from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.routing import (
     AnyAddress,
     AnyNetwork,
@@ -46,6 +47,7 @@ class Exit(NamedTuple):
     - `port_addresses` has the address of each of these forwards that names one.
     - `opened` lists the prefixes to which the host forwards through any device.
     - `bridged` lists the prefixes that the router reaches through the host's address in an adopted network.
+    - `bridges` has the Linux bridges of those networks, through which their VMs reach the host.
     """
 
     router: str
@@ -61,6 +63,7 @@ class Exit(NamedTuple):
     port_addresses: tuple[tuple[tuple[str, str], IPv4Address], ...] = ()
     opened: tuple[AnyNetwork, ...] = ()
     bridged: tuple[AnyNetwork, ...] = ()
+    bridges: tuple[str, ...] = ()
 
     @property
     def host_addresses(self) -> frozenset[str]:
@@ -137,7 +140,8 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
     addresses = {*router.floating, *(forward.address for forward in router.forwards)}.difference(on_host)
     prefixes = routed_ipv6_prefixes(topology, router)
     unique_local = tuple(prefix for prefix in prefixes if prefix.subnet_of(UNIQUE_LOCAL))
-    host_ips = {network.host_ip for network in topology.networks.values()}
+    host_ips = {inside: ip for inside in router.networks if (ip := topology.networks[inside].host_ip)}
+    behind_host_ips = [route.to for route in router.routes if route.via in host_ips.values()]
     return Exit(
         router=name,
         uplink=uplink,
@@ -159,6 +163,7 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
             for forward in router.forwards
             if forward.host_address
         ),
-        bridged=tuple(ip_network(route.to) for route in router.routes if route.via in host_ips),
+        bridged=tuple(map(ip_network, [*host_ips.values(), *behind_host_ips])),
+        bridges=tuple(find_external_bridge(topology, inside) for inside in host_ips),
         opened=tuple(ip_network(route.to) for route in router.routes if route.through_host),
     )
