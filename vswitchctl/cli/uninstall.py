@@ -18,7 +18,7 @@ from vswitchctl.cli.common.output import error_line, print_lines, warning_line
 from vswitchctl.cluster.database.departure import Departure
 from vswitchctl.daemon import launch
 from vswitchctl.drivers.boot_records import BootRecords
-from vswitchctl.drivers.host_ports import moved_devices
+from vswitchctl.drivers.host_ports import has_plugged_vms, moved_devices
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import ApplyError, UserError, VswitchctlError
 from vswitchctl.model.state.host_device import host_port
@@ -51,6 +51,14 @@ def warn_about_addresses(_: Settings) -> None:
             f"this host's addresses were moved from {device} to {host_port(device)}, so they work "
             "only while Open vSwitch is running. Purging the package moves the addresses back. "
             "Do not stop or uninstall Open vSwitch before you purge the package."
+        )
+
+
+def warn_about_vms(_: Settings) -> None:
+    if has_plugged_vms():
+        warning_line(
+            "without the daemon, a VM that is started from now on is not plugged, and cannot reach the VMs "
+            "that still are. Purging the package gives adopted VMs back to their Linux bridge."
         )
 
 
@@ -118,6 +126,7 @@ def delete_state(settings: Settings) -> None:
 STEPS: dict[str, Callable[[Settings], None]] = {
     "warn-about-cluster": warn_about_cluster,
     "warn-about-addresses": warn_about_addresses,
+    "warn-about-vms": warn_about_vms,
     "stop-daemon": stop_daemon,
     "stop-servers": stop_servers,
     "release-table": lambda _: launch.release_exit_table(),

@@ -27,9 +27,19 @@ def topology_devices() -> set[str]:
     return {name for name in is_owned if is_owned[name]} - set(map(host_port, is_owned))
 
 
+def has_plugged_vms() -> bool:
+    """Check whether a device has the mark of a TAP device that was taken out of a Linux bridge."""
+    marks = (alias.partition(" ") for alias in _read_aliases().values())
+    return any(former_bridge and parse_alias(owner) for owner, _, former_bridge in marks)
+
+
 def _read_ownership() -> dict[str, bool]:
-    is_owned = {}
+    return {name: parse_alias(alias) is not None for name, alias in _read_aliases().items()}
+
+
+def _read_aliases() -> dict[str, str]:
+    aliases = {}
     for path in Path("/sys/class/net").glob("*/ifalias"):
         with suppress(OSError):  # The device has just been deleted.
-            is_owned[path.parent.name] = parse_alias(path.read_text(errors="replace").strip()) is not None
-    return is_owned
+            aliases[path.parent.name] = path.read_text(errors="replace").strip()
+    return aliases
