@@ -14,12 +14,12 @@ from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.errors import Conflict, Unreachable
+from vswitchctl.features.libvirt_networks.adopted_nat import check_hidden_vms, observe_lost_nat
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.health_adopted import observe_adopted
 from vswitchctl.features.libvirt_networks.health_overlaps import check_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
-from vswitchctl.features.libvirt_networks.lost_nat import observe_lost_nat
 from vswitchctl.model.derived import ALL_SECTIONS, derived
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -165,6 +165,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(partial(observe_lost_nat, sources.loop), ("libvirt",)),
             Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
             check_on_request(partial(check_overlaps, sources.loop)),
+            check_on_request(partial(check_hidden_vms, sources.loop)),
         ),
     )
 

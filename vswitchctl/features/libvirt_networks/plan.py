@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
+from vswitchctl.features.libvirt_networks.adopted_nat import lost_nat_interruptions
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
-from vswitchctl.features.libvirt_networks.lost_nat import lost_nat_interruptions
 from vswitchctl.features.libvirt_networks.network_state import (
     find_network_users,
     find_obstacle,

@@ -1,4 +1,4 @@
-"""Report an adopted network that needs libvirt's NAT rules after a firewall has flushed them."""
+"""Report a firewall that has flushed libvirt's NAT rules, or from which a router's NAT hides adopted VMs."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import Final
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.diagnostics.health.check import HealthSnapshot
 from vswitchctl.drivers.source_nat import lacks_source_nat
+from vswitchctl.drivers.transit_rules import find_transit_chains
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
@@ -16,6 +18,7 @@ from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionV
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.adopted import has_own_nat
 from vswitchctl.topology.queries.desired_libvirt_networks import list_joinable_networks
+from vswitchctl.topology.similar_names import list_some
 
 _REASON: Final = "libvirt's NAT rules are missing, as they are after a reload of the firewall"
 _REMEDY: Final = "To restore them without stopping a VM, run: systemctl restart libvirtd"
@@ -34,6 +37,24 @@ def observe_lost_nat(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fau
                     reason=f"the VMs of network {name} do not reach the outside, because {_REASON}",
                     remedy=_REMEDY,
                     cause=f"{LOST_NAT}{snapshot.host}:{stored.topology.name}/{name}",
+                )
+
+
+def check_hidden_vms(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
+    for stored in snapshot.topologies:
+        for name in _list_nat_networks(loop, stored):
+            chains = find_transit_chains().routed if has_own_nat(stored, name) else []
+            if chains:
+                yield Fault(
+                    area="libvirt",
+                    check="hidden VMs",
+                    severity=Health.DEGRADED,
+                    reason=f"the firewall rules in {list_some(chains)} cannot filter or forward by the "
+                    f"addresses of the VMs in network {name}, because the router's NAT hides them",
+                    remedy="use ACLs and the router's 'forwards', or adopt the network again with --keep-nat",
+                    topology=stored.topology.name,
+                    entity=Section.NETWORKS.id(name),
+                    concern=concerning("chains", *chains),
                 )
 
 
