@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from itertools import pairwise
 from pathlib import Path
 
@@ -42,6 +43,7 @@ timeout 12 tcpdump -Z root -lnvi eth0 udp src port 67; wait
 OTHER_NAT = """
 table ip own { chain out { type nat hook postrouting priority 100; ip saddr 172.17.0.0/16 masquerade; }; }
 """
+BLOCK = "table ip own { chain c { type filter hook forward priority 0; ip saddr VM drop; }; }"
 NAT_WITHOUT_IPTABLES = """
 mount --bind /bin/true /usr/sbin/iptables
 nft 'table ip libvirt { chain out { type nat hook postrouting priority 100
@@ -93,6 +95,10 @@ def assert_short_pauses(guest, *addresses):
 
 def adopt(host, name, *options):
     return host.stack.cli("adopt", name, "--yes", "--output", str(host.directory / "adopted.yaml"), *options)
+
+
+def warn_about_removal(host):
+    return host.run("sh", "-ec", f"{sys.executable} -m vswitchctl.cli.uninstall warn-about-vms 2>&1")
 
 
 def own_namespace(host):
@@ -180,6 +186,10 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     assert_forward_works_inside(host, guest)
     assert not stack.get("/status")["problems"]
     assert RESTORE_NAT in stack.call("destroy", "default").stdout
+    assert "NAT hides them" not in stack.call("doctor").stdout
+    host.run("nft", BLOCK.replace("VM", address))
+    reaches(guest, OUTSIDE)
+    assert "NAT hides them" in " ".join(stack.call("doctor").stdout.split())
     stack.cli("acl", "add", "vms", "--from", "any", "--tcp", "80", "--action", "deny", "--yes")
     with pytest.raises(TimeoutError):
         connect(own_namespace(host), address, 80, 2).close()
@@ -282,26 +292,32 @@ def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
         assert expected in notes()
         host.run("sh", "-ec", undo)
     assert "rules" not in notes()
-    block = ("FORWARD", "-s", ADDRESSES["web"], "-d", OUTSIDE, "-j", "DROP")
+    block = ("FORWARD", "-s", "192.168.122.96/28", "-d", OUTSIDE, "-j", "DROP")
     host.run("iptables", "-I", *block)
     adopt(host, "default")
-    guest = boot(host, "web", f"{ADDRESSES['web']}/24,{GATEWAY}")
-    until(lambda: not host.master(host.tap("web", MACS["web"])), "the VM has joined")
+    # Without the daemon, libvirt serves the new VM, which must keep that address.
+    stack.kill_daemon()
+    guest = boot(host, "db")
+    reaches(guest, GATEWAY)
+    assert "not plugged" not in warn_about_removal(host)
+    stack.cli("up")
+    until(lambda: not host.master(host.tap("db", MACS["db"])), "the VM has joined")
+    assert "not plugged" in warn_about_removal(host)
+    assert f"address {address_of(guest)} " in stack.cli("trace", "db", HOST)
     reaches(guest, HOST)
     assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
     host.run("iptables", "-D", *block)
     reaches(guest, OUTSIDE)
 
-    assert guest.succeeds("udhcpc -qn -s /lease")
-    until(lambda: not stack.call("trace", "web", OUTSIDE).returncode, "the VM has its assigned address")
+    stack.cli("trace", "db", OUTSIDE)
     assert RESTORE_NAT not in stack.call("status").stdout
     host.run("nft", "flush", "ruleset")
     host.run("nft", OTHER_NAT)
     assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
     until(lambda: RESTORE_NAT in stack.call("status").stdout, "status notices the missing NAT")
-    traced = stack.call("trace", "web", OUTSIDE)
+    traced = stack.call("trace", "db", OUTSIDE)
     assert traced.returncode and RESTORE_NAT in traced.stdout
-    stack.cli("trace", "web", HOST)
+    stack.cli("trace", "db", HOST)
     host.run("nft", OTHER_NAT.replace("172.17.0.0", "192.168.0.0"))
     reaches(guest, OUTSIDE)
     until(lambda: RESTORE_NAT not in stack.call("status").stdout, "status accepts the owner's NAT")

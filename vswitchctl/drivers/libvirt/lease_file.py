@@ -13,8 +13,9 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from vswitchctl.model.state.domains import LibvirtNetwork
@@ -59,11 +60,7 @@ def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
     file = _find_file(network)
     if file is None:
         return
-    try:
-        entries = json.loads(file.read_bytes() or "[]") if file.exists() else []
-        former = {entry["ip-address"]: entry for entry in entries}
-    except (ValueError, KeyError, TypeError) as error:
-        raise OSError(f"{file} is not a list of leases") from error
+    former = _read_entries(file)
     now = int(time.time())
     renewed = {}
     for (mac, address), name in leases.items():
@@ -74,6 +71,21 @@ def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
             renewed[address] = entry | {"expiry-time": now + LEASE_SECONDS}
     if renewed:
         _replace(file, list((former | renewed).values()))
+
+
+def read_leases(network: LibvirtNetwork) -> list[Lease]:
+    """Return the leases of a network. Raises OSError."""
+    file = _find_file(network)
+    entries = _read_entries(file) if file else {}
+    return [Lease(entry.get("mac-address", ""), address) for address, entry in entries.items()]
+
+
+def _read_entries(file: Path) -> dict[str, dict[str, Any]]:
+    try:
+        entries = json.loads(file.read_bytes() or "[]") if file.exists() else []
+        return {str(ip_address(entry["ip-address"])): entry for entry in entries}
+    except (ValueError, KeyError, TypeError) as error:
+        raise OSError(f"{file} is not a list of leases") from error
 
 
 def _find_file(network: LibvirtNetwork) -> Path | None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Container, Mapping
+from contextlib import suppress
 
+from vswitchctl.drivers.libvirt.lease_file import Lease, read_leases
 from vswitchctl.features.libvirt_networks.network_state import (
     joining_nics,
 )
@@ -109,7 +111,9 @@ class JoinedNicReporter(DatabaseWorker):
             key: since for key, since in self._grace_starts.items() if key in self._checked_timers
         }
         self._cache_records(records.effective, local_nics)
-        self.store.report_joined_nics(nics, self._cached_records.values(), running)
+        has_new_nics = not local_nics.keys() <= local_records.keys()
+        leases = _read_adopted_leases(networks, domains) if has_new_nics else []
+        self.store.report_joined_nics(nics, self._cached_records.values(), running, leases)
         if not self.store.followed:  # In a cluster, the members delete the reservations that have been used.
             self.store.prune_recoveries()
         self._record_join_events(intent)
@@ -230,6 +234,19 @@ def _find_local_nics(
     networks: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, *declared: Topology
 ) -> dict[_NicKey, JoiningNic]:
     return {(nic.domain, nic.mac): nic for nic in joining_nics(networks, domains, declared)}
+
+
+def _read_adopted_leases(
+    networks: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains
+) -> list[Lease]:
+    """Return the leases of libvirt, which serves a VM in an adopted network until the daemon plugs it."""
+    adopted = {network.name for network in networks.values() if network.is_adopted}
+    leases = []
+    for network in domains.networks:
+        if network.name in adopted:
+            with suppress(OSError):  # `PublishedLeases` reports a broken file.
+                leases += read_leases(network)
+    return leases
 
 
 def _describe_joins(host: str, intent: Intent) -> dict[Owner, tuple[str, bool]]:

@@ -128,6 +128,8 @@ class JoinedNicRowBuilder:
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
         """The addresses that other hosts have locked, by network and domain."""
         self._reservations: list[Reservation] = []
+        self.leases: Mapping[str, str] = {}
+        """The address that a NIC has got from another DHCP server, by its MAC address."""
 
     # Only a new or changed NIC needs the following indexes.
 
@@ -286,6 +288,8 @@ class JoinedNicRowBuilder:
         current = former_addresses if former in self._current_row_set else []
         try:
             earlier = [*former_addresses, *on_other_hosts]
+            if nic.mac in self.leases:
+                earlier.append(self.leases[nic.mac])
             addresses = pool.assign(holder, nic.mac, current, earlier, self._assigned.get(holder, ()))
             return _Allocation(ip=" ".join(addresses))
         except Conflict as error:

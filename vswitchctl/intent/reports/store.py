@@ -159,15 +159,18 @@ class ReportStore(IntentClient):
         nics: Collection[JoiningNic],
         known: Collection[JoinedNic] = (),
         running: Collection[str] = (),
+        leases: Collection[tuple[str, str]] = (),
     ) -> None:
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
         - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
+        - `leases` has the MAC and IP addresses of another DHCP server, which a new NIC keeps if it can.
 
         Raises Unreachable and ApplyError.
         """
         command = JoinedNicsCommand(self._replica, self.host, nics, known, running)
+        command.leases = frozenset(leases)
         # The quota applies only to hosts that reach the database over TLS.
         command.has_quota = self._connection.remote.startswith("ssl:")
         with self._reading():
