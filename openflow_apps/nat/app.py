@@ -58,6 +58,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
     Action,
     clear_in_port,
+    dec_ttl,
     load,
     nat,
     set_field,
@@ -303,7 +304,9 @@ def _outer_route_flows(router: SwitchNat) -> Iterator[Flow]:
         other_host_mac = _translating_host_mac(router, address, length)
         if other_host_mac != _THIS_HOST and router.hops:
             uplink = router.hops[0].ofport
-            relay = [*_address_to_host(router, other_host_mac), load(OUT_PORT, uplink), clear_in_port()]
+            # Two hosts that disagree on who translates would otherwise pass a packet back and forth for ever.
+            relay = [dec_ttl(), *_address_to_host(router, other_host_mac)]
+            relay += [load(OUT_PORT, uplink), clear_in_port()]
             yield flow(ROUTE, priority, match, relay, CT_TO, cookie=flow_cookie)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=flow_cookie)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import time
@@ -91,6 +92,26 @@ def test_a_guest_unlearns_the_active_host_when_its_own_host_catches_up(lab: NatS
     with frozen_daemon(lab):
         lab.run(ACTIVE, "vswitchctl", "rollback", "site", "--yes", "--no-wait")
         until(lambda: guest_uses(lab, LAN_MAC), "the announcements reach the guest")
+    assert_repaired(lab)
+
+
+def test_hosts_that_disagree_on_a_floating_ip_do_not_pass_its_packets_around_for_ever(lab: NatSite) -> None:
+    def count_frames() -> int:
+        (link,) = json.loads(lab.site.run("ip", "--json", "--stats", "link", "show", "uplink1-0"))
+        return int(link["stats64"]["rx"]["packets"])
+
+    endpoint = (
+        f"{{kind: namespace, bridge: br-{ACTIVE}, interfaces: {{eth0: {{network: db, ip: 10.2.0.14/24}}}}}}"
+    )
+    lab.apply(TOPOLOGY.replace(": public}", ": other}") + f"  other: {endpoint}\n")
+    until(lambda: lab.site.pings("router", FLOATING), "the floating IP is on the active host")
+    with frozen_daemon(lab):
+        lab.run(ACTIVE, "vswitchctl", "rollback", "site", "--yes", "--no-wait")
+        until(lambda: not lab.site.pings("router", FLOATING), "each host leaves the address to the other")
+        time.sleep(scaled(1))
+        before = count_frames()
+        time.sleep(1)
+        assert count_frames() - before < 200, "only heartbeats are left"
     assert_repaired(lab)
 
 
