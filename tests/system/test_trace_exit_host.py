@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ROUTED, ask, serving
@@ -44,6 +45,17 @@ nodes:
   web1: {{kind: namespace, bridge: br-a, interfaces: {{eth0: {{network: web, ip: 10.1.0.11/24}}}}}}
   closed:
     {{kind: namespace, bridge: br-a, interfaces: {{eth0: {{network: web, ip: 10.1.0.12/24, acls: closed}}}}}}
+"""
+BRIDGED = """
+name: u
+networks: {lan: {subnets: 10.7.0.0/24}}
+nodes:
+  br-u: {kind: bridge}
+  br-own: {kind: linux-bridge, network: lan, external: true, bridge: br-u}
+  lan1:
+    kind: namespace
+    bridge: br-u
+    interfaces: {eth0: {network: lan, ip: 10.7.0.5/24}}
 """
 
 
@@ -156,3 +168,18 @@ def test_the_host_reaches_its_own_forwards(applied: Stack, tmp_path: Path, has_p
     if has_port:
         assert trace_inward(applied, "t/host:host0", HOST4, 8080)["delivered"], "the web UI sends this name"
         assert trace_inward(applied, "host", FAR4, 80)["forth"]["verdict"] == "unknown"
+
+
+def test_the_host_may_pass_a_packet_to_an_endpoint_on_its_bridge(applied: Stack, tmp_path: Path) -> None:
+    run("sh", "-ec", "ip link add br-own up type bridge; ip address add 10.7.0.1/24 dev br-own")
+    try:
+        for text in (TOPOLOGY.replace("192.168.50.0/24", "10.7.0.0/24"), BRIDGED):
+            (tmp_path / "file.yaml").write_text(text)
+            applied.apply(tmp_path / "file.yaml")
+        with serving("lan1"):
+            until(lambda: ask("web1", "10.7.0.5", seconds=1), "the host forwards into its bridge")
+        assert trace_inward(applied, "web1", "lan1", 80)["forth"]["verdict"] == "unknown"
+        assert trace_inward(applied, "lan1", "web1", 80)["forth"]["verdict"] != "unknown"
+    finally:
+        applied.call("destroy", "u", "--yes")
+        run("ip", "link", "delete", "br-own")

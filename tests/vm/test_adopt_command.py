@@ -182,6 +182,7 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
         with connect(client, HOST, 7007, scaled(10)) as connection:
             assert_echoes(connection, "forwarded")
     assert_forward_works_inside(host, guest)
+    assert "reaches late" in stack.cli("trace", HOST, HOST, "--tcp", "7007")
     host.run("nft", "flush", "ruleset")
     assert_forward_works_inside(host, guest)
     assert not stack.get("/status")["problems"]

@@ -22,6 +22,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 from vswitchctl.model.views.health import LOST_NAT
 from vswitchctl.model.views.trace import TraceRequest, TraceView, Verdict, Way
+from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import AnyAddress, routed_ipv6_prefixes, uplinks_of
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits, port_range
@@ -152,6 +153,19 @@ def follow_through_host(
     if reason:
         return _stopped(view, "dropped", f"the host drops the packet, because {reason}")
     return _beyond_uplinks(view, arrived, source)
+
+
+def doubt_way_around(
+    view: TraceView, arrived: Mapping[str, dict[str, str]], source: Sender, receiver: Sender | None
+) -> TraceView:
+    """Leave the verdict open if the host gets a packet for an endpoint on one of its Linux bridges."""
+    if receiver is None or view.forth.verdict != "elsewhere":
+        return view
+    end, _ = _find_way_to_host(source, arrived)
+    bridge = find_external_bridge(receiver.topology, receiver.network)
+    if not end or not bridge:
+        return view
+    return _undecided(view, f"it leaves through {end}, and the host may pass it to Linux bridge {bridge}")
 
 
 def _find_way_to_host(source: Sender, arrived: Mapping[str, dict[str, str]]) -> tuple[str, Exit | None]:
