@@ -74,7 +74,7 @@ def lost_nat_interruptions(change: HostChange) -> Iterator[InterruptionView]:
 def _list_nat_networks(loop: LoopHandle, stored: Stored) -> Iterator[str]:
     """Yield the adopted networks that run in libvirt with NAT."""
     for owner, network in list_joinable_networks(loop.host, stored).items():
-        defined = loop.domains.read().networks if network.is_adopted else ()
+        defined = loop.domains.read().networks if network.is_adopted and loop.domains is not None else ()
         if any(one.name == network.name and one.active and one.forward == "nat" for one in defined):
             yield Section.NETWORKS.name_of(owner.entity)
 
