@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.qos import packet_in_shares, storm_control
+from openflow_apps.switching.learning import NEIGHBOUR_MESSAGES
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.state.resources import Owner
@@ -25,16 +26,10 @@ from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.fields import (
     ETH_SRC,
     ETH_TYPE,
-    ETH_TYPE_ARP,
     ETH_TYPE_IPV4,
     ETH_TYPE_IPV6,
-    ICMPV6_NA,
-    ICMPV6_NS,
-    ICMPV6_TYPE,
     IN_PORT,
     IP_DSCP,
-    IP_PROTO,
-    PROTO_ICMPV6,
 )
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import (
@@ -74,12 +69,6 @@ _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
 # Drop the sender's own copy of a flooded frame before it counts against the inbound rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
-_ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
-_NEIGHBOUR_MESSAGES: tuple[Match, ...] = (
-    {ETH_TYPE: ETH_TYPE_ARP},
-    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS},
-    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA},
-)
 
 
 @cache
@@ -229,7 +218,7 @@ def _gateway_flows(owner: Owner, tag: int, gateway: int) -> Iterator[Flow]:
 
     An uplink may rewrite them, and a flood must then contain no meter (see `apart`).
     """
-    for message in _NEIGHBOUR_MESSAGES:
+    for message in NEIGHBOUR_MESSAGES:
         match: Match = {NETWORK: tag, ETH_SRC: gateway, **message}
         yield flow(QOS_TO, FROM_GATEWAY, match, goto=NEXT, cookie=cookie(owner))
 

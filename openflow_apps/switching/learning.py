@@ -19,14 +19,27 @@ from vswitchctl.model.switch import KnownMac, Membership, Switch, SwitchPort
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
-from vswitchctl.pipeline.encode import Template, Var
-from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, GROUP_BIT, IN_PORT
+from vswitchctl.pipeline.encode import Match, Template, Var, flow
+from vswitchctl.pipeline.fields import (
+    ETH_DST,
+    ETH_SRC,
+    ETH_TYPE,
+    ETH_TYPE_ARP,
+    ETH_TYPE_IPV6,
+    GROUP_BIT,
+    ICMPV6_NA,
+    ICMPV6_NS,
+    ICMPV6_TYPE,
+    IN_PORT,
+    IP_PROTO,
+    PROTO_ICMPV6,
+)
 from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 # The flow priorities in table l2_learning, which checks a frame's source MAC address.
-# - `INVALID` is for multicast addresses, and for a gateway's address that a guest or a LAN has forged.
+# - `INVALID` is for multicast addresses, and for forged ARP and ND messages of a gateway.
 # - `DUPLICATE` is for an endpoint's address that arrives on the wrong port.
 # - `KNOWN` is for addresses that the topology declares.
 # - `UNKNOWN` is for addresses that the switch must learn.
@@ -43,10 +56,14 @@ SINGLE_FLOW_LIMIT = 2
 The value is 2, because Open vSwitch counts both the old and the new flow when it replaces an entry.
 """
 
-_GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
-_FORGED_GATEWAY = Template(
-    L2_LEARNING, INVALID, {NETWORK: Var("network"), IN_PORT: Var("port"), ETH_SRC: Var("mac")}
+_ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
+NEIGHBOUR_MESSAGES: tuple[Match, ...] = (
+    {ETH_TYPE: ETH_TYPE_ARP},
+    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS},
+    {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA},
 )
+
+_GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
 _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=NEXT)
 _LEARN_SOURCE = learn(
     L2_LEARNED,
@@ -137,9 +154,9 @@ class Learning(BuiltFromParts):
 
 
 def _forged_gateway_parts(switch: Switch) -> Iterator[Part]:
-    """Keep a gateway's MAC address from the endpoints without port security and the uplinks with a limit.
+    """Drop a gateway's ARP and ND messages if they come from an unsecured endpoint or a limited uplink.
 
-    Its ARP and ND messages pass no inbound limit, and must not have passed an outbound one (see `apart`).
+    They pass no inbound limit, and must not have passed an outbound one (see `apart`).
     """
     gateways = {network.tag: network.gateway for network in switch.networks}
     for port in switch.ports:
@@ -151,7 +168,9 @@ def _forged_gateway_parts(switch: Switch) -> Iterator[Part]:
 
 
 def _forged_gateway_flows(owner: Owner, tag: int, port: int, gateway: int) -> Iterator[Flow]:
-    yield _FORGED_GATEWAY(cookie(owner), network=tag, port=port, mac=gateway)
+    for message in NEIGHBOUR_MESSAGES:
+        match: Match = {NETWORK: tag, IN_PORT: port, ETH_SRC: gateway, **message}
+        yield flow(L2_LEARNING, INVALID, match, cookie=cookie(owner))
 
 
 def _endpoints_without_learning(switch: Switch) -> set[tuple[int, int]]:

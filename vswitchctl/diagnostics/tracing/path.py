@@ -470,9 +470,7 @@ class Walker:
             self._names = self._cross(bridge)
         for (port_bridge, port), end in self._names.port_peers.items():
             if port_bridge == bridge and end == uplink:
-                arrival = {"in_port": str(port), "vlan_tci": _vlan_tci(frame.output)}
-                source = _source_on_lan(self._walk.steps[frame.exit.step])
-                flow = flow_text({**frame.fields, **source, **arrival})
+                flow = flow_text({**frame.fields, "in_port": str(port), "vlan_tci": _vlan_tci(frame.output)})
                 crossing = Crossing(frame.exit, bridge, port)
                 self._pending.append(PendingTrace(bridge, flow, None, frame.exit.step, crossing, search))
                 return True
@@ -619,15 +617,6 @@ def _in_port(flow: str) -> str:
     """Return the ingress port number in the text of a flow, or '0' if it has none."""
     port = re.search(r"in_port=(\d+)", flow)
     return port[1] if port else "0"
-
-
-def _source_on_lan(step: TraceStep) -> dict[str, str]:
-    """Return the source MAC address that a gateway sets in the LAN's copy, which the final headers lack."""
-    for action in step.actions:
-        mac, _, field = action.removeprefix("set_field:").partition("->")
-        if field == "eth_src":
-            return {"dl_src": mac}
-    return {}
 
 
 def _vlan_tci(output: Output) -> str:
