@@ -114,7 +114,7 @@ def test_a_plan_begins_with_the_lan_that_loses_the_outside_through_a_narrow_rule
 @pytest.mark.parametrize(
     ("before", "after", "lost"),
     [
-        ("[]", "inbound", "IPv6 to the outside and the router's other LANs"),
+        ("[]", "inbound", "IPv6 to the outside and all traffic with the router's other LANs"),
         ("inbound", "closed", "NAT"),
         ("closed", "closed", ""),
         ("closed", "inbound", ""),

@@ -41,7 +41,7 @@ def _list_lost_peers(old: Topology, network: str, before: LanPolicy, after: LanP
     if router.outside and _has_ipv6(old, network) and _has_ipv6(old, router.outside):
         yield "IPv6 to the outside"
     if lans.intersection(router.networks) - find_lan_policies(old).keys() - {network}:
-        yield "the router's other LANs"
+        yield "all traffic with the router's other LANs"
 
 
 def _has_ipv6(topology: Topology, network: str) -> bool:
