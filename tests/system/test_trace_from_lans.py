@@ -83,15 +83,17 @@ tenants: [red, blue]
 networks:
   back: {tenant: blue, subnets: 10.2.0.0/24, gateway: 10.2.0.1}
   office: {tenant: red, subnets: 10.2.0.0/24, gateway: 10.2.0.1}
-  web: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1}
-  wan: {tenant: red, subnets: 198.51.100.0/24, gateway: 198.51.100.2}
+  web: {tenant: red, subnets: [10.1.0.0/24, "2001:db8:1::/64"], gateway: [10.1.0.1, "2001:db8:1::1"]}
+  wan: {tenant: red, subnets: [198.51.100.0/24, "2001:db8:f::/64"], gateway: [198.51.100.2, "2001:db8:f::2"]}
 routers:
   blue: {tenant: blue, networks: [back]}
   edge:
     tenant: red
     networks: [web, office]
     outside: wan
-    routes: {to: default, via: 198.51.100.1, mac: "02:00:00:00:99:01"}
+    routes:
+      - {to: default, via: 198.51.100.1, mac: "02:00:00:00:99:01"}
+      - {to: "::/0", via: "2001:db8:f::1", mac: "02:00:00:00:99:01"}
     nat: 198.51.100.10
     floating: {198.51.100.99: web1, 198.51.100.98: 10.1.0.100}
 nodes:
@@ -101,7 +103,12 @@ nodes:
     kind: namespace
     tenant: red
     bridge: br0
-    interfaces: {eth0: {network: web, mac: "02:00:00:00:01:11", ip: 10.1.0.11/24, allowed: {ip: 10.1.0.100}}}
+    interfaces:
+      eth0:
+        network: web
+        mac: "02:00:00:00:01:11"
+        ip: [10.1.0.11/24, "2001:db8:1::11/64"]
+        allowed: {ip: 10.1.0.100}
 """
 
 
@@ -118,6 +125,7 @@ def test_a_trace_enters_a_trunk_in_the_vlan_of_its_sender_or_asks(stack: Stack, 
         assert "source 10.1.0.50 becomes 198.51.100.10" in trace("10.1.0.50", FAR)
         assert "reaches web1:eth0" in trace(NAS, "198.51.100.99")
         assert "network wan" in trace("198.51.100.50", "web1")
+        assert "from network wan to network web" in trace("outside", "2001:db8:1::11")
         assert "reaches endpoint web1:eth0" in trace(NAS, "198.51.100.98")
         assert f"each contain {NAS}" in trace(NAS, FAR)
         assert "11 (back), 12 (office)" in trace("rack", FAR, "--packet", f"ip_src={NAS}")
