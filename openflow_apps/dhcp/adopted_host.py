@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from openflow_apps.qos.app import FROM_GATEWAY
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.adopted_host import AdoptedHost
 from vswitchctl.model.switch import SERVICE, SwitchService
@@ -16,7 +17,7 @@ from vswitchctl.pipeline.actions import apart, load, resubmit, set_field
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import MESH, NETWORK
-from vswitchctl.pipeline.tables import ARP_ND, NEXT, QOS_FROM
+from vswitchctl.pipeline.tables import ARP_ND, NEXT, QOS_FROM, QOS_TO
 
 # These priorities are below those with which the service takes DHCP and DNS requests.
 TO_HOST = 119
@@ -35,6 +36,8 @@ def adopted_host_flows(host: AdoptedHost, service: SwitchService | None) -> Iter
     # The service asks in the host's name, and gets a copy of each reply.
     request: Match = {f.IN_PORT: service.ofport, f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REQUEST}
     yield flow(ARP_ND, TO_HOST, request, [set_field(f.ARP_SHA, host.mac)], NEXT, cookie=flow_cookie)
+    # A flood of the rewritten request must contain no meter (see `apart`).
+    yield flow(QOS_TO, FROM_GATEWAY, request, (), NEXT, cookie=flow_cookie)
     reply: Match = {**to_host, f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REPLY}
     copy = apart(set_field(f.ETH_DST, service.mac), load(MESH, SERVICE), resubmit(QOS_FROM))
     yield flow(ARP_ND, TO_HOST, reply, [copy], NEXT, cookie=flow_cookie)
