@@ -22,6 +22,7 @@ from tests.support.traffic import line_stream as lines
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.features.lan.shared_routers import shared_routers
+from vswitchctl.features.lan.uplink_timers import LISTEN_TIME, PROBATION_TIME
 from vswitchctl.features.nat.traffic_notices import COPY_INTERVAL
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load
@@ -183,6 +184,10 @@ def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLa
             event["kind"] == "gateway.taken" and f"'{network}'" in event["message"] for event in events
         )
 
+    def awaits_copies() -> bool:
+        views = lab.api(standby, "/health?host=.")
+        return any("cannot copy the NAT connections" in view.get("reason", "") for view in views)
+
     def unreachable_nodes() -> list[str]:
         ping = "ping", "-c1", "-W1", OUTSIDE
         return [
@@ -191,13 +196,14 @@ def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLa
 
     until(lambda: lab.translating() == active, "the first host translates")
     until_no_problems(unreachable_nodes, "all nodes reach the outside")
-    # The standby host comes first for 'red-web', and takes that gateway back at the end of its return.
+    # The standby host comes first for 'red-web', and takes that gateway back once it has the connections.
     returns = count_takeovers("red-web")
     takeovers = count_takeovers("wan")
     try:
         lab.ok("fail", "daemon", active)
         lab.machine(standby).kill("ovs")
-        until(lambda: count_takeovers("red-web") > returns, "the restarted host has returned")
+        until(awaits_copies, "the restarted host waits for the connections")
+        time.sleep(PROBATION_TIME + LISTEN_TIME)
         assert count_takeovers("wan") == takeovers
         # Linux would soon ask for the address again, but other routers keep an announced MAC for hours.
         announced_mac = lab.topology.lan_gateway_mac("wan", f"rack-br-{standby}")
@@ -207,6 +213,8 @@ def test_nat_keeps_working_when_the_switch_of_a_standby_host_restarts(lab: NatLa
         lab.site.run(*f"ip -n router neigh del {SEEN['red-1']} dev eth0".split())
         lab.ok("heal")
         until(lambda: lab.in_sync(active) and lab.translating() == active, "the first host is back")
+    until(lambda: count_takeovers("red-web") > returns, "the restarted host has returned")
+    assert count_takeovers("wan") == takeovers
 
 
 def test_connections_go_on_when_the_host_that_translates_them_fails_and_is_back(lab: NatLab) -> None:
