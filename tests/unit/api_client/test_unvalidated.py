@@ -27,7 +27,7 @@ from vswitchctl.cli.common.output import console
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView
-from vswitchctl.model.views.plan import FlowCount, PlanView
+from vswitchctl.model.views.plan import DeclaredPlan, FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.settings import Settings
 
@@ -209,6 +209,13 @@ def test_older_replies_get_defaults_and_only_rate_limits_are_retried(
     (tmp_path / "s").unlink()
     with pytest.raises(Unreachable, match="cannot connect"):
         client.plan(FILE)
+
+
+def test_a_plan_of_the_previous_release_gets_its_nested_defaults(tmp_path: Path, answer: list[bytes]) -> None:
+    plan = PlanView(topology="web", generation=1, changes=(), declared=DeclaredPlan(changes=()))
+    older = plan.model_dump_json(exclude={"declared": {"is_handover"}}).encode()
+    answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
+    assert Client(tmp_path / "s", validate=False).plan(FILE).declared.is_handover is False
 
 
 @pytest.mark.parametrize("said", [b"", b"220 mail at your service\r\n", b"HTTP/1.1 200 OK\r\nServer: x"])
