@@ -18,6 +18,9 @@ CHECKED_PORT = PROBE_PORTS[1]
 SFLOW_COLLECTOR = ("127.0.0.1", 6343)
 """Each host sends its samples to itself."""
 
+HOST_NUMBER = 250
+"""The last part of the addresses with which a host joins a network."""
+
 CONTROL_PORT = 7999
 """Every generated ACL allows this UDP port, so that positive controls and barriers always arrive."""
 

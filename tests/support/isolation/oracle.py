@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from tests.support.isolation.model import Address, Example, Network, Station
+from tests.support.isolation.model import HOST_NUMBER, Address, Example, Network, Station
 from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, link_local
 
 _LINK_PROTOCOLS = {"arp", "neighbour solicitation", "router advertisement"}
@@ -145,12 +145,19 @@ def _check_networks(origin: Network | None, sent: Packet, arrival: Arrival) -> s
     if origin is not None and origin is place.network:
         return None
     if place.is_host:
-        return "a packet reached the IP stack of a host"
+        return None if _is_routed_to_host(origin, sent, place) else "a packet reached the IP stack of a host"
     if origin is None or place.station is None or sent.source is None or sent.protocol in _LINK_PROTOCOLS:
         return _LEFT_NETWORK
     if origin.router is not None and origin.router is place.network.router:
         return None
     return _check_nat(origin, sent, place.station, arrival.headers[0].source)
+
+
+def _is_routed_to_host(origin: Network | None, sent: Packet, place: Place) -> bool:
+    """Check for a host that has joined a routed network by an uplink, like any other machine on that LAN."""
+    if origin is None or origin.router is None or place.network is None or sent.protocol in _LINK_PROTOCOLS:
+        return False
+    return origin.router is place.network.router and sent.destination in place.network.addresses(HOST_NUMBER)
 
 
 def _check_nat(origin: Network, sent: Packet, receiver: Station, source: Address) -> str | None:

@@ -17,7 +17,7 @@ from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.datapaths import has_kernel_datapath
 from tests.support.isolation.generator import TOPOLOGY_NAME, underlay_hosts
-from tests.support.isolation.model import Address, Example, Network, Station
+from tests.support.isolation.model import HOST_NUMBER, Address, Example, Network, Station
 from tests.support.lab.labs import Lab
 from tests.support.waiting import until
 from vswitchctl.lab.lab import LABS, UNDERLAY
@@ -228,7 +228,7 @@ class World:
         host.run("ip", "link", "add", device, "up", "type", "veth", "peer", "name", membership.uplink_device)
         cleanup.callback(host.run, "ip", "link", "delete", device)
         host.run("ip", "link", "set", membership.uplink_device, "up")
-        _add_addresses(host.namespace, device, membership.network.addresses(250), membership.network)
+        _add_addresses(host.namespace, device, membership.network.addresses(HOST_NUMBER), membership.network)
 
 
 def _add_addresses(namespace: Namespace, device: str, addresses: Sequence[Address], network: Network) -> None:
