@@ -71,8 +71,13 @@ def test_a_trace_names_the_line_of_an_app_on_another_host(site):
                 lambda: site.succeeds("hv2", "vswitchctl", "exec", "h0", "ping", "-c2", "-i0.2", "-W1", "h1"),
                 "h0 reaches h1",
             )
+            # Only hv2 can read the neighbour cache of h0, so hv1 has to follow the ARP request.
+            done = site.on("hv1", "vswitchctl", "trace", "h0", "h1")
+            assert done.returncode == 1, done
+            assert "send to the controller (supplied/simple_switch_13.py:" in done.stdout
+            assert "trace again with --host hv2" in done.stdout
             assert "out by h1:eth0 (supplied/simple_switch_13.py:" in site.run(
-                "hv1", "vswitchctl", "trace", "h0", "h1"
+                "hv1", "vswitchctl", "trace", "h0", "h1", "--host", "hv2"
             )
         finally:
             app.terminate()
