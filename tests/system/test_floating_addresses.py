@@ -81,6 +81,16 @@ def test_a_holder_that_was_never_heard_is_asked_for(pair: Stack, version: int) -
             until_pinged(client, address, "the gateway asks once a packet goes there")
 
 
+def test_an_allowed_address_beyond_the_subnets_is_no_virtual_ip(stack: Stack, tmp_path: Path) -> None:
+    data = yaml.safe_load(TOPOLOGY)
+    data["nodes"]["other"]["interfaces"]["eth0"]["allowed"] = [{"ip": "192.0.2.0/24"}]
+    data["routers"]["red"]["routes"] = [{"to": "192.0.2.0/24", "via": "10.1.0.11"}]
+    with applied(stack, tmp_path / "floating.yaml", data):
+        said = traced(stack, "far", "192.0.2.7")
+        assert said["delivered"], said["sentence"]
+        assert said["forth"]["reached"] == ["lb1:eth0"]
+
+
 @contextlib.contextmanager
 def master(namespace: str) -> Iterator[None]:
     """As keepalived with `use_vmac`: a macvlan of the group's MAC has the address (RFC 5798 section 7.3)."""
