@@ -88,7 +88,7 @@ class Losses:
         """Find the first fault, such as a failed link, on the packet's path up to the given step."""
         if not self._hosts.faults.blocks_packets:
             return None
-        loss = next(self._losses_up_to_step(step), None)
+        loss = next(self._losses_up_to_step(step, with_holds=True), None)
         if loss is None and not self._walk.ends:  # The walk does not record a drop behind a patch port.
             return self.at_held_link()
         return loss
@@ -115,13 +115,14 @@ class Losses:
                 yield loss._replace(far_bridge=lookup.bridge)
 
     def _losses_up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
-        yield from self._losses_up_to_step(exit_.step)
+        # A hold ends a path, so one among the steps before an exit has dropped another copy of the packet.
+        yield from self._losses_up_to_step(exit_.step, with_holds=False)
         yield from self._losses_at_port(
             exit_.bridge, exit_.port, exit_.step, self._network(exit_), side="dst"
         )
         yield from self._losses_at_next_hop(exit_)
 
-    def _losses_up_to_step(self, last: int) -> Iterator[Loss]:
+    def _losses_up_to_step(self, last: int, *, with_holds: bool) -> Iterator[Loss]:
         source = self._source
         walk = self._walk
         yield from self._losses_at_port(
@@ -134,7 +135,8 @@ class Losses:
             crossing = walk.crossings.get(step)
             if crossing is not None:
                 yield from self.at_crossing(crossing)
-            yield from self._losses_at_hold(step)
+            if with_holds:
+                yield from self._losses_at_hold(step)
             if step in new_nat_steps:
                 yield from self._losses_at_nat(step)
                 target_address, target_port = new_nat_steps[step].after

@@ -20,10 +20,10 @@ from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner, PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.health import LINK, Blockage, Health, HealthView
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
-from vswitchctl.pipeline.tables import NAT_OUT, OUTPUT, ROUTE
+from vswitchctl.pipeline.tables import CLASSIFY, NAT_OUT, OUTPUT, ROUTE
 from vswitchctl.pipeline.trace_text import TraceStep
 
 TOPOLOGY = Topology.model_validate(
@@ -79,9 +79,15 @@ def routed_walk(nat_rule=SOURCE_RULE, is_new=True):
     return walk
 
 
-def place_of_loss(host, blockage, walk=None, size=0, ip_version=4, dhcp_client=""):
+def place_of_loss(host, blockage, walk=None, size=0, ip_version=4, dhcp_client="", cause=""):
     fault = HealthView(
-        topology="t", kind="uplink", name="x", health=Health.DOWN, reason="it is down", blocks=(blockage,)
+        topology="t",
+        kind="uplink",
+        name="x",
+        health=Health.DOWN,
+        reason="it is down",
+        cause=cause,
+        blocks=(blockage,),
     )
     faults = SiteFaults("hv1", lambda _: [fault] * (host == "hv1"), Peer([fault] * (host == "hv2")))
     faults.read_all(["hv1", "hv2"])
@@ -117,6 +123,18 @@ def place_of_loss(host, blockage, walk=None, size=0, ip_version=4, dhcp_client="
 )
 def test_a_packet_is_lost_if_it_matches_every_field(host, blockage, place):
     assert place_of_loss(host, blockage) == place
+
+
+def test_a_flooded_packet_arrives_although_a_held_link_drops_an_earlier_copy():
+    steps = [
+        TraceStep("br-1", OUTPUT.id, "", 100, 0, ("output:2",)),
+        TraceStep("br-2", CLASSIFY.id, "in_port=1", 100, 0, ("drop",)),
+        TraceStep("br-1", OUTPUT.id, "", 100, 0, ("output:3",)),
+    ]
+    walk = Walk(steps, [-1, 0, 1])
+    walk.arrive("up", Exit("br-1", 3, 2, 1, "203.0.113.1"), {})
+    hold = Blockage(bridge="br-2", port="to-1")
+    assert place_of_loss("hv2", hold, walk, cause=f"{LINK}t/br-1--br-2") is None
 
 
 def test_only_larger_packets_are_lost_in_a_narrow_tunnel():
