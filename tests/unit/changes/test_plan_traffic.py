@@ -281,6 +281,16 @@ def test_a_route_also_diverts_a_connection_through_an_outside_router():
     assert "lost all traffic: a:eth0 → b:eth0, NAT address 192.0.2.9, not certain" in lines
 
 
+def test_a_second_address_of_a_next_hop_is_gained_and_lost():
+    first = replaced(SITE, ("routes: [", "routes: [{to: 172.16.9.0/24, via: 10.1.0.12}, "))
+    one_address = "ip: 10.1.0.12/24"
+    two_addresses = "ip: [10.1.0.12/24, 10.1.0.44/24]"
+    second = replaced(first, (one_address, two_addresses))
+    path = "all traffic with another address: mail:eth0 → shop:eth0 (10.1.0.44), not certain"
+    assert f"gained {path}" in traffic(first, (one_address, two_addresses))
+    assert f"lost {path}" in traffic(second, (two_addresses, one_address))
+
+
 def test_a_side_way_is_listed_if_nothing_else_changes():
     deny = "{direction: out, action: deny, to: 198.51.100.11/32}, {direction: out, action: allow}"
     text = replaced(SITE, ("ports: 80}", f"ports: 80}}, {deny}"))
