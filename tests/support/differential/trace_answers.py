@@ -51,16 +51,16 @@ def _find_uplink(document: Document, packet: Packet) -> str:
         if is_behind_host and entrance.address == packet.destination and entrance.has_port(packet.port):
             return f"{entrance.router}-exit"
     if packet.destination.startswith(f"{THROUGH_HOST.ipv6}:"):
-        return f"r{packet.destination.split(':')[3]}-exit"
+        return f"t{packet.destination.split(':')[3]}-exit"
     return ""
 
 
 def find_entry(document: Document, packet: Packet) -> dict[str, str]:
     """Return the fields that say where a packet starts, or none if it cannot be traced."""
     source = packet.source
+    start = _find_uplink(document, packet) if source.is_outside else f"{source.namespace}:eth0"
     if not source.is_outside and is_primary(document, source):
-        return {"source": source.namespace}
-    start = _find_uplink(document, packet) if source.is_outside else source.namespace
+        return {"source": start}
     field = "ipv6_src" if is_ipv6(source.address) else "nw_src"
     return {"source": start, "packet": f"{field}={source.address}"} if start else {}
 
@@ -135,7 +135,7 @@ def _judge_trace(
         is_right = not receivers and any(text in view["detail"] for text in _NO_NEXT_HOP)
     elif not view["delivered"]:
         is_right = not receivers
-    elif view.get("back"):
+    elif view.get("back") and not _ends_at_uplink(document, view):
         # The fates omit the connections of an endpoint to its own outside address.
         names = [receiver.namespace for receiver in receivers] or [packet.source.namespace]
         is_right = view["to"] in (f"{name}:eth0" for name in names)
@@ -153,6 +153,15 @@ def _judge_trace(
 def _is_undecided(view: Document) -> bool:
     ways = filter(None, (view.get("forth"), view.get("back")))
     return any(way["verdict"] == "unknown" for way in ways)
+
+
+def _ends_at_uplink(document: Document, view: Document) -> bool:
+    """Check whether a packet leaves for an outside address. Its traced reply assumes that a server exists."""
+    is_to_endpoint = view["to"].endswith(":eth0")
+    last = view["forth"]["reached"]
+    uplinks = {name for name, node in document["nodes"].items() if node["kind"] == "uplink"}
+    uplinks.update(f"{router}-exit" for router in document["routers"])
+    return not is_to_endpoint and bool(last) and uplinks.issuperset(last)
 
 
 def _is_client(document: Document, packet: Packet, view: Document) -> bool:
