@@ -140,7 +140,9 @@ def _describe_exit(topology: Topology, name: str, router: Router, uplink: str, n
     addresses = {*router.floating, *(forward.address for forward in router.forwards)}.difference(on_host)
     prefixes = routed_ipv6_prefixes(topology, router)
     unique_local = tuple(prefix for prefix in prefixes if prefix.subnet_of(UNIQUE_LOCAL))
-    host_ips = {inside: ip for inside in router.networks if (ip := topology.networks[inside].host_ip)}
+    # The checks also describe the exit of a router that names an unknown network.
+    known = [inside for inside in router.networks if inside in topology.networks]
+    host_ips = {inside: ip for inside in known if (ip := topology.networks[inside].host_ip)}
     behind_host_ips = [route.to for route in router.routes if route.via in host_ips.values()]
     return Exit(
         router=name,
