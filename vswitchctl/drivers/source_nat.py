@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Any, Final
 
-from vswitchctl.distribution import locate_program
-from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
+from vswitchctl.drivers.through_host.table import list_ruleset
+from vswitchctl.drivers.transit_rules import list_iptables_rules
 from vswitchctl.errors import ApplyError
 
 _ANY_SOURCE: Final = "0.0.0.0/0"
@@ -41,10 +41,7 @@ def _find_source(statements: list[dict[str, Any]]) -> str:
 
 
 def _iptables_sources() -> Iterator[str]:
-    program = locate_program("iptables-save")
-    if program is None:
-        return
-    for line in subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines():
+    for line in list_iptables_rules():
         if re.search(r" -j (MASQUERADE|SNAT)\b", line):
             source = re.match(r"-A \S+ -s ([\d.]+/\d+) ", line)
             yield source[1] if source else _ANY_SOURCE

@@ -74,13 +74,18 @@ def _is_harmless(statement: dict[str, Any]) -> bool:
     return statement.keys() <= {"match", "counter", "accept"}
 
 
-def _iptables_chains() -> Iterator[Chain]:
-    """Cover the legacy backend, which nft cannot see, and the rules that were added to libvirt's chains."""
+def list_iptables_rules() -> list[str]:
+    """Return the lines of iptables-save, or none if that program is not installed."""
     program = locate_program("iptables-save")
     if program is None:
-        return
+        return []
+    return subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines()
+
+
+def _iptables_chains() -> Iterator[Chain]:
+    """Cover the legacy backend, which nft cannot see, and the rules that were added to libvirt's chains."""
     table = ""
-    for line in subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines():
+    for line in list_iptables_rules():
         if line.startswith("*"):
             table = line.removeprefix("*")
         transit = _TRANSIT_LINE.match(line)
