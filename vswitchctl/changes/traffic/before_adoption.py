@@ -1,4 +1,4 @@
-"""Model the traffic that adopted VMs have on their Linux bridge, where they are without their topology."""
+"""Model the traffic that adopted VMs have on their Linux bridge, before an adoption or after a destroy."""
 
 from __future__ import annotations
 
