@@ -18,6 +18,7 @@ import yaml
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
+from tests.support.promises.promise_list import NEXT_RELEASE, Promise, read_promises
 from vswitchctl.api_client.client import Client
 from vswitchctl.api_client.transport import YamlFile
 from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
@@ -216,6 +217,22 @@ def test_a_plan_of_the_previous_release_gets_its_nested_defaults(tmp_path: Path,
     older = plan.model_dump_json(exclude={"declared": {"is_handover"}}).encode()
     answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
     assert Client(tmp_path / "s", validate=False).plan(FILE).declared.is_handover is False
+
+
+@pytest.mark.parametrize("view", [PlanView, OperationView])
+def test_the_client_knows_each_field_that_the_previous_release_lacks(view: type[Any]) -> None:
+    """Without pydantic, a missing field crashes `apply`, so `Client` must recognize such a reply."""
+    recognized = {
+        ("DeclaredPlan", "is_handover"),
+        ("ImpactLine", "new_subnet"),
+        ("TrafficChange", "new_subnet"),
+        ("TrafficChange", "ports"),
+    }
+    released = {promise for promise, release in read_promises().items() if release != NEXT_RELEASE}
+    schema = view.model_json_schema(mode="serialization")
+    for name, body in {view.__name__: schema, **schema["$defs"]}.items():
+        for field in body.get("properties", ()):
+            assert Promise("body", name, f"field {field}") in released or (name, field) in recognized
 
 
 @pytest.mark.parametrize("said", [b"", b"220 mail at your service\r\n", b"HTTP/1.1 200 OK\r\nServer: x"])
