@@ -98,7 +98,7 @@ export function Stages({
                 <ChangeRuleButton topology={topology} generation={generation} acl={acl} rule={stage.rule} />
               )}
             </div>
-            <p>{withLabels(topology, fault?.reason ?? stage.text.replace(` (${stage.source})`, ""))}</p>
+            <p>{withLabels(topology, fault?.reason ?? stage.text)}</p>
             <Flows hops={hops} noun="flow" />
             {stage.kind === "source" && way.note && <p class="soft">{way.note}</p>}
             {stage === way.stages.at(-1) && <Flows hops={way.other_hops ?? []} noun="other matching flow" />}
