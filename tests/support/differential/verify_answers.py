@@ -16,6 +16,7 @@ from tests.support.differential.layout import (
     INTERNET,
     OUTSIDE,
     Place,
+    find_bridge,
     find_router,
     is_controlled,
     is_ipv6,
@@ -113,6 +114,7 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
         real = [(*pair, kind.way, kind.version, port) in made for port in ports]
         why = cells[pair]["why"][index] if pair in cells else "no cell"
         if why == "no cell" and not controlled.isdisjoint(pair):
+            _judge_exclusion(view, document, controlled.intersection(pair), tally)
             why = "undecided"
         # One forwarded port makes its whole kind of traffic reachable.
         for arrives in [any(real)] if kind.way is Way.NAT else real:
@@ -120,6 +122,17 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
                 tally.leave_undecided("verify")
             else:
                 tally.judge("verify", arrives == (why == "reaches"), f"'{why}' for {kind.text} of {pair}")
+
+
+def _judge_exclusion(view: Any, document: Document, endpoints: set[str], tally: Tally) -> None:
+    """Require that `verify` names each bridge whose endpoints it leaves to a user's controller.
+
+    These answers have a count of their own, so that they do not dilute the share of undecided ones.
+    """
+    named = {unknown["bridge"] for unknown in view["unknowns"] if unknown["kind"] == "own-controller"}
+    for endpoint in endpoints:
+        bridge = find_bridge(document, endpoint.removesuffix(":eth0"))
+        tally.judge("verify's exclusions", bridge in named, f"omits {endpoint} without naming {bridge}")
 
 
 def _is_plain(document: Document, place: Place) -> bool:
