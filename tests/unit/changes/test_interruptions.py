@@ -18,6 +18,7 @@ from vswitchctl.features.conntrack.open_connections import OpenConnection, Socke
 from vswitchctl.features.conntrack.plan import HOOKS
 from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks
 from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
+from vswitchctl.intent.topologies.allocation import allocate_zones
 from vswitchctl.model.state.conntrack import Connection, Ends
 from vswitchctl.model.views.interruptions import (
     CutConnection,
@@ -86,6 +87,50 @@ def test_an_addition_puts_no_connection_at_risk() -> None:
     assert HOOKS.cuts(HostChange(before, without_db, loop)).are_possible
     (entry,) = Rewiring(before, without_db).interruptions()
     assert (entry.kind, entry.endpoints) == ("unplugged", ("db1:eth0",))
+
+
+STATELESS = SHOP.replace(
+    "  postgres:\n",
+    """  postgres:
+    - {direction: in, action: deny, stateful: false, protocol: udp, from: {group: bad}}
+    - {direction: in, action: allow, stateful: false, protocol: udp, ports: [53, 69], from: {group: good}}
+    - {direction: in, action: allow, stateful: false, protocol: sctp, from: {network: lan}, log: true}
+""",
+).replace(
+    "qos:",
+    """groups:
+  good: {members: ["web1:eth0"], addresses: [10.7.0.0/24]}
+  bad: {addresses: [10.7.0.8/30]}
+qos:""",
+)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "loss"),
+    [
+        ("acls: web}", "acls: web, qos: gold}", ""),
+        ("groups:", "groups:\n  spare: {addresses: [10.8.0.1]}", ""),
+        ("good", "renamed", ""),
+        ("postgres", "renamed", ""),
+        (", log: true", "", ""),
+        ("[53, 69]", "[53, 69, 123]", ""),
+        ("10.7.0.0/24", "10.7.0.0/16", ""),
+        ("10.7.0.8/30", "10.7.0.8/31", ""),
+        ("[5432]}", "[5433]}", "tracked"),
+        ("[53, 69]", "[53]", "unknown"),
+        ("10.7.0.0/24", "10.7.0.0/25", "unknown"),
+        ("10.7.0.8/30", "10.7.0.8/29", "unknown"),
+        ("10.1.0.11/24", "10.1.0.19/24", "unknown"),
+        ("[5432]}", "[5432]}\n    - {direction: out, action: allow, protocol: icmp}", "unknown"),
+    ],
+)
+def test_stateless_rules_cause_a_warning_only_if_they_allow_less(old: str, new: str, loss: str) -> None:
+    assert old in STATELESS
+    versions = stored(STATELESS), stored(STATELESS.replace(old, new))
+    before, after = (replace(one, zones=allocate_zones(one.topology, {}, ())) for one in versions)
+    cuts = HOOKS.cuts(HostChange(before, after, SimpleNamespace(host="hv1")))
+    assert cuts.are_possible == bool(loss)
+    assert any("db1:eth0" in entry.endpoints for entry in cuts.interruptions) == (loss == "unknown")
 
 
 @pytest.mark.parametrize(("hosts", "is_paused"), [("hv1", False), ("hv1, hv2", True)])

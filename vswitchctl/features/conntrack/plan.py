@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
@@ -16,12 +16,10 @@ from vswitchctl.features.conntrack.dead_connections import find_stopped_vms, wit
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
 from vswitchctl.features.conntrack.outdated_translations import translations
 from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks, keeps_zone
-from vswitchctl.features.conntrack.revoked_connections import find_tightened_zones
-from vswitchctl.features.conntrack.taken_addresses import TakenAddresses, changes_outside_peer, inside_subnets
-from vswitchctl.model.document.acl import Rule
+from vswitchctl.features.conntrack.stricter_rules import find_tightened
+from vswitchctl.features.conntrack.taken_addresses import TakenAddresses, inside_subnets
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.interruptions import (
     CutConnection,
     InterruptionKind,
@@ -29,7 +27,6 @@ from vswitchctl.model.views.interruptions import (
     describe_cut,
 )
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.topology.queries.number_holders import filtered_interfaces
 from vswitchctl.topology.queries.routing import find_router, next_hop_network
 from vswitchctl.topology.similar_names import list_some
 
@@ -44,7 +41,7 @@ class _Risks:
         before = change.before
         after = change.after
         self.rewiring = change.rewiring
-        self.tightened = _find_tightened(self.rewiring)
+        self.tightened, self.tightened_stateless = find_tightened(self.rewiring)
         # These interfaces lose their conntrack entries in the change.
         self.forgetful = set[str]()
         self.changed_nat_routers = set[str]()
@@ -81,51 +78,6 @@ def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str)
     if successor is None or rules != translations(after.topology, successor):
         return True
     return not keeps_zone(before, after, Section.ROUTERS.id(router), Section.ROUTERS.id(successor))
-
-
-def _find_tightened(rewiring: Rewiring) -> set[str]:
-    """Return the interfaces whose ACLs may deny more after the change."""
-    old = rewiring.old
-    new = rewiring.new
-    # Treat an ACL that only allows more as unchanged, by giving the old topology its new rules.
-    loosened = {
-        name: rules
-        for name, rules in new.acls.items()
-        if name in old.acls and rules is not old.acls[name] and _only_allows_more(old.acls[name], rules)
-    }
-    if loosened:
-        old = old.model_copy(update={"acls": {**old.acls, **loosened}})
-    if rewiring.is_unchanged and (old.acls, old.groups) == (new.acls, new.groups):
-        return _find_users_of_outside(old) if changes_outside_peer(old, new) else set()
-    # `find_tightened_zones` identifies interfaces by zone, for which any unique number serves here.
-    zones = defaultdict[tuple[str, ...], dict[int, str]](dict)
-    for number, (end, filtered) in enumerate(filtered_interfaces(new).items()):
-        if filtered.interface.enforced_acls and old.interface(end) is not None:
-            zones[filtered.interface.acls][number] = end
-    return set(find_tightened_zones(old, new, zones).values())
-
-
-def _find_users_of_outside(topology: Topology) -> set[str]:
-    """Return the interfaces with a rule whose addresses depend on the subnets of all networks."""
-    acls = {name for name, rules in topology.acls.items() if any(_depends_on_subnets(rule) for rule in rules)}
-    interfaces = filtered_interfaces(topology).items()
-    return {end for end, filtered in interfaces if acls.intersection(filtered.interface.enforced_acls)}
-
-
-def _depends_on_subnets(rule: Rule) -> bool:
-    return bool(rule.peer.outside or rule.peer.dns)
-
-
-def _only_allows_more(old: Sequence[Rule], new: Sequence[Rule]) -> bool:
-    """Check whether an ACL only gains stateful rules that allow, in directions that it filters already."""
-    directions = {rule.direction for rule in old}
-    kept = 0  # This many old rules have been found again, in their order.
-    for rule in new:
-        if kept < len(old) and rule == old[kept]:
-            kept += 1
-        elif rule.action != "allow" or not rule.stateful or rule.direction not in directions:
-            return False
-    return kept == len(old)
 
 
 def find_cuts(change: HostChange) -> Cuts:
@@ -234,11 +186,13 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
     """Name the interfaces at risk whose connections the switch does not track, or not all."""
     rewiring = risks.rewiring
     stateless = {
-        name for name, rules in rewiring.old.acls.items() if not all(rule.stateful for rule in rules)
+        name
+        for name, rules in rewiring.old.acls.items()
+        if any(rule.action == "allow" and not rule.stateful for rule in rules)
     }
     ends = []
     may_lose_path = {*rewiring.disturbed, *risks.paths.of_interfaces, *_find_misled(risks)}
-    for end in sorted({*risks.tightened, *risks.forgetful, *may_lose_path}):
+    for end in sorted({*risks.tightened_stateless, *risks.forgetful, *may_lose_path}):
         interface = rewiring.interfaces.get(end)
         if interface is not None and (end not in before.zones or stateless.intersection(interface.acls)):
             ends.append(end)

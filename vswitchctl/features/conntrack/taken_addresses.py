@@ -1,7 +1,7 @@
 """Find the addresses that a change takes away from the peers of open connections.
 
 Even an addition can do that, because a new subnet, interface or address attracts packets that used to go
-elsewhere, and the peer `outside` of a rule leaves out every new subnet.
+elsewhere.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from vswitchctl.reachability.attachments import DETACHED, list_attachments
 from vswitchctl.reachability.outside import guarded_addresses, uplinks
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.stations import declared_addresses
-from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.routing import find_router, networks_of, routed_subnets
 from vswitchctl.topology.queries.through_host import find_exits
 
@@ -47,11 +46,6 @@ class TakenAddresses:
 
     def __bool__(self) -> bool:
         return bool(self.routed_inside or self.claimed or self.by_other_interface)
-
-
-def changes_outside_peer(old: Topology, new: Topology) -> bool:
-    """Check whether the peer `outside` of a rule matches other addresses after the change."""
-    return set(subnets_not_outside(old, denies=True)) != set(subnets_not_outside(new, denies=True))
 
 
 def _find_routed_inside(rewiring: Rewiring) -> Iterator[tuple[str, Ranges]]:
