@@ -53,6 +53,7 @@ from vswitchctl.model.document.nat import (
 )
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.open_networks import Origin
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
@@ -405,6 +406,15 @@ def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Ite
                 yield nat_address_learning_flow(hop, ANSWER_NEXT_HOP_ARP, address, flow_cookie)
 
 
+def _inside_ping_flows(router: int, owner: Owner, addresses: Iterable[int]) -> Iterator[Flow]:
+    """Yield the flows with which the first bridge replies to the inside's pings for the router's addresses.
+
+    After source NAT, a reply would need conntrack, which the kernel datapath loses when it rewrites ICMP.
+    """
+    for address in addresses:
+        yield ANSWER_PING[4](cookie(owner), router=router, address=address)
+
+
 def _router_flows(switch: Switch) -> Iterator[Flow]:
     """Yield the flows of all NAT routers of a bridge that has some."""
     shared_cookie = cookie(switch.nats[0].owner)
@@ -449,7 +459,7 @@ class Nat(BuiltFromParts):
         OUTER_LEARNED,
         OUTER_KNOWN,
     )
-    reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats")
+    reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats", "features")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.OUTER_NEIGHBOUR: request_neighbour,
@@ -459,6 +469,8 @@ class Nat(BuiltFromParts):
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield separately cached sets of flows, so that adding a VM does not recompile the routers."""
+        for router, owner, addresses in switch.features.get("nat_addresses", ()):
+            yield Part(router, (router, owner, addresses), _inside_ping_flows)
         if switch.nats:
             # The inputs of a part decide when it is compiled again, so leave out all that it does not read.
             reduced = Switch(

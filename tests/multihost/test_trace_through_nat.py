@@ -40,10 +40,11 @@ nodes:
     bridge: br-hv2
     interfaces: {eth0: {network: db, ip: 10.2.0.12/24, allowed: [{ip: 10.2.0.99, mac: "00:00:5e:00:01:07"}]}}
   desk: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: office, ip: 10.5.0.11/24}}}
+  local: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: db, ip: 10.2.0.14/24, acls: web}}}
 acls:
   web: [{direction: in, action: allow, protocol: tcp, ports: [80]}]
 """
-HOSTS = {"guest": "hv1", "public": "hv1", "neighbour": "hv2", "desk": "hv2"}
+HOSTS = {"guest": "hv1", "public": "hv1", "neighbour": "hv2", "desk": "hv2", "local": "hv3"}
 UPLINKS = ["rack-br-hv1", "rack-br-hv2", "rack-br-hv3"]
 POOL = "198.51.100.10"
 
@@ -129,6 +130,13 @@ def test_a_closed_port_is_explained_by_the_host_that_drops_it(site, sender, addr
 def test_the_active_host_answers_a_ping_of_the_pool(site, sender):
     assert site.site.pings("router", POOL)
     assert site.succeeds("hv2", "ip", "netns", "exec", "desk", "ping", "-c1", "-W2", POOL)
+    view = trace(site, sender, POOL)
+    assert view["forth"]["verdict"] == "answered", view["sentence"]
+
+
+@pytest.mark.parametrize("sender", ["local", "guest", "public"])
+def test_a_router_answers_the_pings_for_its_own_nat_address_on_every_host(site, sender):
+    assert site.succeeds(HOSTS[sender], "ip", "netns", "exec", sender, "ping", "-c1", "-W2", POOL)
     view = trace(site, sender, POOL)
     assert view["forth"]["verdict"] == "answered", view["sentence"]
 

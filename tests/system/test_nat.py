@@ -49,6 +49,7 @@ def test_tenants_with_the_same_addresses_share_the_way_out_and_in(translated: St
         for client, address in clients.items():
             assert asks(client, f"{FAR}:80", f"{FAR}:53") == [f"far saw {address}"] * 2
             assert pings(client, FAR)
+        assert pings(RED1, "198.51.100.10") and pings(RED2, "198.51.100.10") and pings(BLUE1, "198.51.100.2")
         assert asks("far", "198.51.100.11:80", "198.51.100.11:53", "198.51.100.20:8080") == [
             f"{RED1} saw {FAR}",
             f"{RED1} saw {FAR}",

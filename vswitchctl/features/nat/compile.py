@@ -9,7 +9,7 @@ from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, MacLocati
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.features.nat.compile_lan_addresses import active_addresses, gateways_with_nat
 from vswitchctl.features.nat.compile_routers import bridge_nats
-from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops
+from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops, own_addresses
 from vswitchctl.features.nat.health_checks.compile_probes import (
     active_probes,
     add_probe_devices,
@@ -42,7 +42,7 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
 
 
 HOOKS = CompileHooks(
-    results={"health_checks": bridge_probes},
+    results={"health_checks": bridge_probes, "nat_addresses": own_addresses},
     devices=Amendment(add_probe_devices, probers),
     macs=_next_hop_macs,
     switch_fields={"nats": bridge_nats, "lan_gateways": gateways_with_nat},

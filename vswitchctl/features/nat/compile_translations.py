@@ -17,6 +17,7 @@ from vswitchctl.compiler.inputs import ZONES
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.features.acl.compile_rules import PROTOCOLS
+from vswitchctl.features.conntrack.taken_addresses import inside_subnets
 from vswitchctl.features.routing.compile_routers import declared_macs, declared_macs_in
 from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.entity_id import Section
@@ -353,6 +354,31 @@ def _router_zones(plan: ForwardingPlan, zones: Mapping[str, int]) -> dict[str, i
 @step(routing_plan, _router_zones)
 def nat_plan(plan: ForwardingPlan, zones: Mapping[str, int]) -> NatPlan:
     return NatPlan(plan.topology, plan.tags, zones, plan.links, plan.paths, plan.site.bridges)
+
+
+@step(routing_plan, compare=True)
+def own_addresses(plan: ForwardingPlan) -> dict[str, list[tuple[int, Owner, list[int]]]]:
+    """Return the ID, the owner and the own outside addresses of each NAT router that a bridge routes for."""
+    topology = plan.topology
+    numbers = router_numbers(topology)
+    by_bridge = defaultdict[str, list[tuple[int, Owner, list[int]]]](list)
+    for name, router in topology.routers.items():
+        if router.outside:
+            entry = numbers[name], plan.owner(Section.ROUTERS.id(name)), _list_own_addresses(topology, router)
+            for bridge in plan.links.entry_bridges(router.networks).intersection(plan.bridges):
+                by_bridge[bridge].append(entry)
+    return dict(by_bridge)
+
+
+def _list_own_addresses(topology: Topology, router: Router) -> list[int]:
+    """Return the outside gateway and the NAT addresses, except floating IPs and those of inside subnets."""
+    gateways = map(ip_address, topology.networks[router.outside or ""].gateway)
+    addresses = {int(gateway) for gateway in gateways if gateway.version == 4}
+    for pool, key in outer_ranges(router):
+        if key != "floating":
+            addresses.update(range(pool.first, pool.last + 1))
+    inside = inside_subnets(topology, router)
+    return sorted(address for address in addresses if address not in inside)
 
 
 @step(routing_plan)
