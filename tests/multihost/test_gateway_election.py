@@ -72,6 +72,16 @@ def test_a_host_takes_the_gateway_back_only_with_its_vlan_and_without_loss(lab: 
     assert time.monotonic() - repaired > PROBATION_TIME
 
 
+def test_the_gateway_of_an_inside_lan_leaves_a_host_without_the_outside(lab: NatSite) -> None:
+    lab.site.machine("nas", 102, "10.2.0.50/24", routes={"default": "10.2.0.1"})
+    lab.wait_for_active(SECOND, "db")
+    until(lambda: lab.site.pings("nas", SERVER), "the machine on the LAN reaches the outside")
+    with lab.without_vlan(SECOND, 100):
+        lab.wait_for_active(FIRST, "db")
+        until(lambda: lab.site.pings("nas", SERVER), "it reaches the outside again", scaled(5))
+    lab.wait_for_active(SECOND, "db")
+
+
 def test_an_idle_standby_copies_the_first_connection_in_time(lab: NatSite) -> None:
     appctl = "env", "OVS_RUNDIR=/run/vswitchctl/ovs", "ovs-appctl"
     lab.run(FIRST, *appctl, "dpctl/flush-conntrack")

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from copy import deepcopy
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -18,8 +19,10 @@ from tests.support.routine.streams import CONNECT_SECONDS
 from tests.support.single_failures.sites import NAT_ADDRESS, TemplateSite
 from tests.support.single_failures.traffic import connect_outside
 from tests.support.waiting import until, until_no_problems
+from vswitchctl.features.lan.shared_routers import find_failover_orders
 from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, CONFIRM_TIME, HANDOVER_TIME, PROBATION_TIME
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.load import load
 
 DECISION_TIME = CONFIRM_TIME + COMPARE_TIME + HANDOVER_TIME + scaled(1)
 
@@ -101,6 +104,26 @@ class TestOneRelease:
                 assert site.answering_host() == site.gateway
             site.wait_for_active(site.other)
             assert connection.works(CONNECT_SECONDS)
+
+    def test_the_gateway_of_an_inside_lan_leaves_a_host_without_tunnels(self, site: TemplateSite) -> None:
+        document = deepcopy(site.document)
+        document["networks"]["office"] = {"subnets": "10.5.0.0/24", "gateway": "10.5.0.1"}
+        document["routers"]["edge"]["networks"].append("office")
+        lan = document["nodes"]["wan"]
+        lan["trunk"] = {lan.pop("network"): 100, "office": 105}
+        site.site.start()
+        site.site.machine("nas", 105, "10.5.0.50/24", routes={"default": "10.5.0.1"})
+        site.apply(yaml.safe_dump(document))
+        try:
+            first, second, _ = find_failover_orders(load(site.file).require())["office"]
+            reaches_guest = partial(site.site.pings, "nas", site.addresses[second.host])
+            site.wait_for_active(first.host, "office")
+            until(reaches_guest, "the machine on the LAN reaches a guest")
+            with unplugged(site, f"link{first.host[-1]}"):
+                site.wait_for_active(second.host, "office")
+                until(reaches_guest, "it reaches the guest again", scaled(5))
+        finally:
+            site.apply(yaml.safe_dump(site.document))
 
     def test_a_router_without_nat_leaves_a_host_without_tunnels(self, site: TemplateSite) -> None:
         document = deepcopy(site.document)

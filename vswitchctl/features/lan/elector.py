@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -31,6 +31,7 @@ from vswitchctl.features.lan.inside_networks import (
     find_lost_networks,
     flapping_links,
     is_loss_mutual,
+    stranded_gateways,
     unserved_gateways,
 )
 from vswitchctl.features.lan.peer_reach import REACH, Path, Reach
@@ -118,7 +119,7 @@ def _has_ready_peer(seat: Seat, network: str, state: UplinkElection, heard: Coll
     return any(penalty(seat.contests[network], peer, state, heard) == 0 for peer in seat.peers(network))
 
 
-def _has_flawless_peer(seat: Seat, networks: Collection[str], heard: Collection[int]) -> bool:
+def _has_flawless_peer(seat: Seat, networks: Iterable[str], heard: Collection[int]) -> bool:
     """Return whether a peer in one of the networks reports no fault at all."""
     peers = chain.from_iterable(map(seat.peers, networks))
     return any(heard_standing(peer.mark, heard) is Standing.READY for peer in peers)
@@ -349,10 +350,8 @@ class Elector(PassWorker):
             if not is_kept or (has_successor and not is_comparing):
                 faulty.add(network)
         unfit = timers.unfit(now, faulty) & seat.outside
-        # The heartbeats have no bits for a gateway without NAT, so the uplink steps back as a whole.
-        is_outdone = timers.is_outdone(
-            now, has_better_peer=_has_flawless_peer(seat, movable - lacking, heard)
-        )
+        stranded = stranded_gateways(stored.topology, seat, movable, reach.isolated)
+        is_outdone = timers.is_outdone(now, has_better_peer=_has_flawless_peer(seat, stranded, heard))
         standing = Standing.CUT_OFF if unfit or unserved else Standing.READY
         return replace(state, unfit=unfit, is_outdone=is_outdone, standing=standing)
 

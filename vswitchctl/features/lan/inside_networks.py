@@ -48,7 +48,7 @@ def _links_at(ports: Iterable[PortKey], stored: Stored, snapshot: Snapshot) -> F
 def networks_behind(topology: Topology, network: str) -> Iterator[str]:
     """Yield the networks into which the gateway of a network routes the packets from its LAN."""
     for router in topology.routers.values():
-        if network in ([router.outside] if router.outside else router.networks):
+        if network == router.outside or network in router.networks:
             yield from (name for name in router.networks if name != network)
 
 
@@ -99,6 +99,22 @@ def unserved_gateways(topology: Topology, seat: Seat, lost: Collection[str]) -> 
     return frozenset(
         network for network in candidates if any(name in lost for name in networks_behind(topology, network))
     )
+
+
+def stranded_gateways(
+    topology: Topology, seat: Seat, unserved: Collection[str], isolated: Collection[str]
+) -> Iterator[str]:
+    """Yield the inside networks for whose gateways an uplink should step back as a whole.
+
+    The heartbeats have no bits for them. A router with NAT does not displace the working NAT of another one.
+    """
+    has_working_nat = bool(seat.outside.difference(unserved, isolated))
+    for router in topology.routers.values():
+        if has_working_nat and router.outside in seat.outside:
+            continue
+        for network in seat.contests.keys() & router.networks:
+            if network in unserved or router.outside in isolated:
+                yield network
 
 
 def is_used_elsewhere(topology: Topology, network: str, host: str) -> bool:

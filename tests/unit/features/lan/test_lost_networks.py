@@ -62,7 +62,7 @@ def test_a_network_is_lost_if_no_other_host_is_reached_in_it(host, dead, reach, 
     (seat,) = list_seats({"site": stored}, host)
     lost = find_lost_networks(stored, seat, reach, frozenset(dead))
     assert lost == expected
-    assert unserved_gateways(stored.topology, seat, lost) == ({"wan"} if lost else set())
+    assert unserved_gateways(stored.topology, seat, lost) == ({"wan", "vlan"} - lost if lost else set())
 
 
 @pytest.mark.parametrize(
