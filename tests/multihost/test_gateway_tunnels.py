@@ -16,7 +16,7 @@ from tests.support.lab.nat_site import unplugged
 from tests.support.lab.releases import installed
 from tests.support.releases import PREVIOUS_RELEASE
 from tests.support.routine.streams import CONNECT_SECONDS
-from tests.support.single_failures.sites import NAT_ADDRESS, TemplateSite
+from tests.support.single_failures.sites import NAT_ADDRESS, TemplateSite, guest_of
 from tests.support.single_failures.traffic import connect_outside
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.features.lan.shared_routers import find_failover_orders
@@ -119,8 +119,11 @@ class TestOneRelease:
             reaches_guest = partial(site.site.pings, "nas", site.addresses[second.host])
             site.wait_for_active(first.host, "office")
             until(reaches_guest, "the machine on the LAN reaches a guest")
+            trace = site.witness, "vswitchctl", "trace", "10.5.0.50", guest_of(second.host)
+            assert f"wan-br-{first.host} reaches" in site.run(*trace)
             with unplugged(site, f"link{first.host[-1]}"):
                 site.wait_for_active(second.host, "office")
+                assert f"wan-br-{second.host} reaches" in site.run(*trace)
                 until(reaches_guest, "it reaches the guest again", scaled(5))
         finally:
             site.apply(yaml.safe_dump(site.document))

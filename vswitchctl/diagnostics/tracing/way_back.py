@@ -13,7 +13,7 @@ from dataclasses import replace
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import Packet, gateway_mac_at
-from vswitchctl.diagnostics.tracing.path import gateway_orders
+from vswitchctl.diagnostics.tracing.path import Walker, gateway_orders
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.diagnostics.tracing.verdict import Destination
 from vswitchctl.diagnostics.tracing.walk import Walk
@@ -72,6 +72,22 @@ def trace_uplink_reply(
     reply = _build_reply(sent, entry, gateway_mac_at(entry))
     way, _ = trace(hosts, reply, entry, source.end, _reply_goal(hosts, source), walk)
     return way
+
+
+def enter_at_active_gateway(hosts: Hosts, source: Sender, packet: Packet) -> tuple[Sender, Packet]:
+    """Redirect a packet for the gateway on a shared LAN to the host that announces it. Keep any other."""
+    candidates = _list_gateway_uplinks(source, source.end, source.network)
+    if candidates and packet.fields.get("dl_dst") == gateway_mac_at(source):
+        to_all = replace(
+            packet, fields=packet.fields | {"dl_dst": source.topology.gateway_mac(source.network)}
+        )
+        for uplink in candidates:
+            with suppress(HostDown, NotFound):
+                entry = _enter_by(hosts, source, uplink, source.network)
+                walk = Walker(hosts.appctl, hosts.names, to_all, {}).from_port(entry.bridge, entry.port)
+                if any(step.table == ROUTE.id for step in walk.steps):
+                    return entry, to_all
+    return source, packet
 
 
 def _exit_network(source: Sender, walk: Walk, way_out: str) -> str:
