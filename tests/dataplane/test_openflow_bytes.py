@@ -137,6 +137,7 @@ ACTIONS: dict[str, list[Action]] = {
     "resubmit": [act.resubmit(NEXT), act.output(1)],
     "packet length": [act.check_pkt_larger(1514, TOO_LARGE)],
     "hash of the source": [act.hash_source_address(32, Bits(f.METADATA, 16, 16, SCRATCH.name))],
+    "live port": [act.load_live_port(OUT_PORT, 3, 4)],
     "conjunction": [act.conjunction(7, 1, 2), act.conjunction(8, 2, 2)],
     "controller": [act.controller(b"\x76\x01"), act.controller(b"\x76\x02\x03\x04\x05")],
     "learn": [learning(idle_timeout=300)],

@@ -57,8 +57,9 @@ def warn_about_addresses(_: Settings) -> None:
 def warn_about_vms(_: Settings) -> None:
     if has_plugged_vms():
         warning_line(
-            "without the daemon, a VM that is started from now on is not plugged, and cannot reach the VMs "
-            "that still are. Purging the package gives adopted VMs back to their Linux bridge."
+            "without the daemon, a VM that is started from now on is not plugged, so it lacks the networks, "
+            "ACLs and port forwards of its topology. Purging the package gives adopted VMs back to their "
+            "Linux bridge."
         )
 
 

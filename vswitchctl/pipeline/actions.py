@@ -99,6 +99,7 @@ _CONJUNCTION = 34
 _CT = 35
 _LEARN2 = 45
 _MULTIPATH = 10
+_BUNDLE_LOAD = 13
 _OUTPUT_TRUNC = 39
 _CONTROLLER = 37
 _CLONE = 42
@@ -433,6 +434,15 @@ def hash_source_address(count: int, into: Bits) -> Action:
     )
     parts = _encode_nicira(_MULTIPATH, body, _u32(into.field.action_header))
     return Action("multipath", parts, frozenset({into.name}))
+
+
+def load_live_port(into: Bits, *ports: int) -> Action:
+    """Store the first of the ports that exists and has a carrier (bundle_load with active_backup)."""
+    algorithm_and_hash = bytes(6)
+    members = _u32(IN_PORT_NXM.action_header) + _u16(len(ports))
+    target = _encode_range(into) + _u32(into.field.action_header)
+    parts = _encode_nicira(_BUNDLE_LOAD, algorithm_and_hash, members, target, bytes(4), _u16(*ports))
+    return Action("bundle_load", parts, frozenset({into.name}))
 
 
 def ct_clear() -> Action:

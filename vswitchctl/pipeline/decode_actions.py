@@ -42,6 +42,8 @@ HASH_FIELDS = dict(
 
 _MULTIPATH_ALGORITHMS = {0: "modulo_n", 1: "hash_threshold", 2: "hrw", 3: "iter_hash"}
 
+_BUNDLE_ALGORITHMS = {0: "active_backup", 1: "hrw"}
+
 _EXPERIMENTER = 0xFFFF
 """The type of a vendor's action. The vendor ID is at byte 4, the subtype at 8, and the arguments at 10."""
 
@@ -325,6 +327,15 @@ def _check_pkt_larger(action: bytes) -> str:
     return f"check_pkt_larger({length})->{_subfield(header, offset, 1)}"
 
 
+def _bundle(action: bytes) -> str:
+    algorithm, fields, basis, count, packed, header = unpack_from(">HHH4xHHI", action, 10)
+    choice = f"{HASH_FIELDS[fields]},{basis},{_BUNDLE_ALGORITHMS[algorithm]},ofport"
+    members = ",".join(map(short_port_text, unpack_from(f">{count}H", action, 32)))
+    if header:
+        return f"bundle_load({choice},{_packed_subfield(header, packed)},members:{members})"
+    return f"bundle({choice},members:{members})"
+
+
 def _multipath(action: bytes) -> str:
     fields, basis, algorithm, max_link, argument, packed, header = unpack_from(">HH2xHHI2xHI", action, 10)
     hashing = f"{HASH_FIELDS[fields]},{basis},{_MULTIPATH_ALGORITHMS[algorithm]}"
@@ -408,6 +419,8 @@ _NICIRA: dict[int, Callable[[bytes], str]] = {
     6: _move,
     7: _load,
     10: _multipath,
+    12: _bundle,
+    13: _bundle,
     14: _resubmit,
     15: _output_reg,
     16: _learn,

@@ -67,7 +67,7 @@ _ACTION = re.compile(r"[A-Za-z]\w*([:(]\S*)?")
 _KNOWN_ACTION = re.compile(
     r"(drop|IN_PORT|goto_table|resubmit|clone|conjunction|check_pkt_larger|multipath|learn|meter|note"
     r"|ct|ct_clear|nat|load|move|set_field|write_metadata|push|pop|mod_\w+|dec_ttl"
-    r"|push_vlan|pop_vlan|strip_vlan|set_queue|pop_queue)\b"
+    r"|push_vlan|pop_vlan|strip_vlan|set_queue|pop_queue|bundle_load)\b"
     r"|output:(\d|\w+\[)|output\(port=TABLE,|controller\(userdata=76\."
 )
 """A pattern for the actions of ovs-actions(7) that send the packet nowhere, or to where the parser follows.

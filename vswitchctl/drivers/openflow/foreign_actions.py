@@ -8,13 +8,10 @@ from typing import Any
 from os_ken.ofproto import ofproto_v1_4_parser as parser
 
 from vswitchctl.drivers.openflow.session import PROTOCOL_ERRORS
-from vswitchctl.pipeline.decode_actions import HASH_FIELDS, controller_text, subfield_text
+from vswitchctl.pipeline.decode_actions import controller_text, subfield_text
 from vswitchctl.pipeline.field_catalog import ALL_FIELDS, canonical_name
 from vswitchctl.pipeline.field_text import short_port_text
 from vswitchctl.pipeline.fields import IN_PORT_NXM
-
-_BUNDLE_ALGORITHMS = {0: "active_backup", 1: "hrw"}
-"""The values of enum nx_bd_algorithm in Open vSwitch's nicira-ext.h."""
 
 
 def foreign_action_text(action: bytes) -> str | None:
@@ -41,21 +38,6 @@ def _stack_operand(action: Any) -> str:
     return _subfield(action.field, action.start, width=action.end)
 
 
-def _bundle(action: Any) -> str:
-    arguments = [
-        HASH_FIELDS[action.fields],
-        str(action.basis),
-        _BUNDLE_ALGORITHMS[action.algorithm],
-        "ofport",
-    ]
-    name = "bundle"
-    if action.dst:
-        name = "bundle_load"
-        arguments.append(_packed_subfield(action.dst, action.ofs_nbits))
-    members = ",".join(map(short_port_text, action.slaves))
-    return f"{name}({','.join(arguments)},members:{members})"
-
-
 def _sample(action: Any) -> str:
     names = ("probability", "collector_set_id", "obs_domain_id", "obs_point_id")
     arguments = [f"{name}={getattr(action, name)}" for name in names]
@@ -79,8 +61,6 @@ _TEXTS: dict[str, Callable[[Any], str]] = {
     "OFPActionSetMplsTtl": lambda action: f"set_mpls_ttl({action.mpls_ttl})",
     "OFPActionDecMplsTtl": lambda _: "dec_mpls_ttl",
     "OFPActionSetNwTtl": lambda action: f"mod_nw_ttl:{action.nw_ttl}",
-    "NXActionBundle": _bundle,
-    "NXActionBundleLoad": _bundle,
     "NXActionController": lambda action: controller_text(action.max_len, action.controller_id, action.reason),
     "NXActionDecTtlCntIds": lambda action: f"dec_ttl({','.join(map(str, action.cnt_ids))})",
     "NXActionExit": lambda _: "exit",
