@@ -20,7 +20,7 @@ from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.health import Health
@@ -78,8 +78,12 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
     for view in views:
         if view.topology not in intent:  # It was deleted after its MAC tables were read.
             continue
-        place = _places(intent[view.topology].topology).get((view.network, view.mac))
+        topology = intent[view.topology].topology
+        place = _places(topology).get((view.network, view.mac))
         if place is None or view.port == place.end:
+            continue
+        # An adopted VM starts on its Linux bridge, whose own MAC table `doctor/vms.py` checks instead.
+        if topology.networks[view.network].adopted and type(topology.nodes.get(view.port)) is LinuxBridge:
             continue
         # Report a learned MAC address as a duplicate only if it is on the endpoint's own bridge.
         # Other bridges may have stale MAC table entries from before the endpoint was added or moved.
