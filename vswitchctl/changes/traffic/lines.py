@@ -20,6 +20,7 @@ from vswitchctl.reachability.addresses import (
     range_text,
     subnets,
 )
+from vswitchctl.reachability.doubts import needs_host_route
 from vswitchctl.reachability.outside import exit_only_addresses
 from vswitchctl.reachability.parties import count_pairs, find_pair
 from vswitchctl.reachability.ranges import NOTHING, Ranges
@@ -192,6 +193,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
     is_future = sender.is_future or receiver.is_future
     packets = example.packets
     moves_inside = _moves_inside(sender, packets.sources) or _moves_inside(receiver, packets.targets)
+    is_doubtful = needs_host_route(sender.states[-1].site.topology, sender.port, receiver.port)
     change = TrafficChange(
         gained=subject.gained,
         traffic=_describe_traffic(services, path, sender, receiver),
@@ -205,7 +207,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         source_addresses=subject.senders.addresses,
         to_addresses=subject.receivers.addresses,
         inside_port=path.inside_port,
-        certain=subject.is_certain,
+        certain=subject.is_certain and not is_doubtful,
         new_subnet=moves_inside and not subject.gained,
         involved=_find_involved((receiver, receivers), (sender, senders)),
         all_traffic=path.kind <= AddressKind.OTHER and is_all_traffic(services),
