@@ -74,10 +74,14 @@ def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
 
 
 def read_leases(network: LibvirtNetwork) -> list[Lease]:
-    """Return the leases of a network. Raises OSError."""
+    """Return the leases of a network that have not expired. Raises OSError."""
     file = _find_file(network)
     entries = _read_entries(file) if file else {}
-    return [Lease(entry.get("mac-address", ""), address) for address, entry in entries.items()]
+    return [
+        Lease(entry.get("mac-address", ""), address)
+        for address, entry in entries.items()
+        if not NEVER_EXPIRES < entry.get("expiry-time", NEVER_EXPIRES) < time.time()
+    ]
 
 
 def _read_entries(file: Path) -> dict[str, dict[str, Any]]:

@@ -111,8 +111,7 @@ class JoinedNicReporter(DatabaseWorker):
             key: since for key, since in self._grace_starts.items() if key in self._checked_timers
         }
         self._cache_records(records.effective, local_nics)
-        has_new_nics = not local_nics.keys() <= local_records.keys()
-        leases = _read_adopted_leases(networks, domains) if has_new_nics else []
+        leases = _read_adopted_leases(networks, domains)
         self.store.report_joined_nics(nics, self._cached_records.values(), running, leases)
         if not self.store.followed:  # In a cluster, the members delete the reservations that have been used.
             self.store.prune_recoveries()
@@ -239,7 +238,7 @@ def _find_local_nics(
 def _read_adopted_leases(
     networks: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains
 ) -> list[Lease]:
-    """Return the leases of libvirt, which serves a VM in an adopted network until the daemon plugs it."""
+    """Return the leases of libvirt, which serves all machines on the bridge of an adopted network."""
     adopted = {network.name for network in networks.values() if network.is_adopted}
     leases = []
     for network in domains.networks:

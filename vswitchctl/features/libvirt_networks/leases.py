@@ -8,7 +8,9 @@ from operator import eq
 
 from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import VmNic, running_nics
-from vswitchctl.drivers.libvirt.lease_file import Lease, renew_leases, write_leases
+from vswitchctl.drivers.libvirt.lease_file import Lease, read_leases, renew_leases, write_leases
+from vswitchctl.drivers.netlink.fdb import read_learned_macs
+from vswitchctl.errors import ApplyError
 from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.derived import derived
@@ -42,13 +44,13 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
     def apply(
         self, difference: Mapping[LibvirtNetwork, list[Lease] | None], inputs: SettingInputs
     ) -> dict[LibvirtNetwork, Problem]:
-        problems = {}
+        problems: dict[LibvirtNetwork, Problem] = {}
         for network in inputs.domains.networks:
             try:
                 write_leases(network, difference.get(network) or ())
                 if network in difference and not is_ours(network.uuid):
-                    renew_leases(network, _with_names(difference[network] or (), inputs.domains))
-            except OSError as error:
+                    problems |= _renew_adopted(network, difference[network] or (), inputs)
+            except (ApplyError, OSError) as error:
                 reason = f"cannot publish the DHCP leases of libvirt network '{network.name}': {error}"
                 remedy = "make the file writable, so that 'virsh domifaddr' shows the addresses"
                 problems[network] = warning("DHCP leases", reason, remedy, concerning("file", network.name))
@@ -56,6 +58,26 @@ class PublishedLeases(HostSetting[LibvirtNetwork, list[Lease]]):
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         return have_networks_changed(before.domains, after.domains)
+
+
+def _renew_adopted(
+    network: LibvirtNetwork, leases: Sequence[Lease], inputs: SettingInputs
+) -> dict[LibvirtNetwork, Problem]:
+    """Renew the VMs' leases, unless libvirt has given an address to a machine that is on its bridge.
+
+    Its dnsmasq avoids only its own leases and the addresses that answer a ping (address_allocate in dhcp.c).
+    """
+    own_devices = {name for name, owner in inputs.netlink.devices.items() if owner is not None}
+    present = read_learned_macs(own_devices).get(network.bridge, {})
+    rivals = {address: mac for mac, address in read_leases(network) if mac in present}
+    taken = [lease.address for lease in leases if rivals.get(lease.address, lease.mac) != lease.mac]
+    free = [lease for lease in leases if lease.address not in taken]
+    renew_leases(network, _with_names(free, inputs.domains))
+    if not taken:
+        return {}
+    reason = f"a VM has the address {taken[0]}, which libvirt has also leased to {rivals[taken[0]]}"
+    remedy = "write another address for the VM under the network's key 'addresses'"
+    return {network: warning("DHCP leases", reason, remedy, concerning("address", taken[0]))}
 
 
 def _with_names(leases: Sequence[Lease], domains: ObservedDomains) -> dict[Lease, str]:

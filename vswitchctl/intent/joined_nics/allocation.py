@@ -129,7 +129,7 @@ class JoinedNicRowBuilder:
         """The addresses that other hosts have locked, by network and domain."""
         self._reservations: list[Reservation] = []
         self.leases: Mapping[str, str] = {}
-        """The address that a NIC has got from another DHCP server, by its MAC address."""
+        """The addresses that libvirt has leased in the adopted networks, by MAC address."""
 
     # Only a new or changed NIC needs the following indexes.
 
@@ -314,10 +314,19 @@ class JoinedNicRowBuilder:
                 addresses += row.ip.split()
         return addresses
 
+    def _leased_to_others(self, name: str) -> list[str]:
+        """Return the addresses of the other machines on the Linux bridge of an adopted network."""
+        network = self._topology.networks.get(name)
+        if network is None or network.host_ip is None:
+            return []
+        macs = {nic.mac for nic in self._nics}
+        return [address for mac, address in self.leases.items() if mac not in macs]
+
     def _address_pool(self, name: str) -> JoinedAddresses:
         if name not in self._address_pools:
             pool = JoinedAddresses(self._topology, name)
             self._address_pools[name] = pool
+            pool.hold("libvirt", self._leased_to_others(name))
             for row in self._current_rows:
                 if row.network == name:
                     pool.hold((row.domain, row.mac), row.ip.split())

@@ -165,7 +165,7 @@ class ReportStore(IntentClient):
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
         - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
-        - `leases` has the MAC and IP addresses of another DHCP server, which a new NIC keeps if it can.
+        - `leases` has the MAC and IP addresses of another DHCP server, which stay with their holders.
 
         Raises Unreachable and ApplyError.
         """
