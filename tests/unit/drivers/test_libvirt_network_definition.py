@@ -30,6 +30,16 @@ def test_the_defaults_of_libvirt_are_made_explicit():
 
 
 @pytest.mark.parametrize(
+    ("attributes", "file"),
+    [("file='/a/x'", "a/x"), ("file='/srv/tftp/x'", "x"), ("file='/x' server='172.16.0.2'", "/x")],
+)
+def test_only_a_path_on_the_tftp_server_of_libvirt_becomes_relative(attributes, file):
+    text = NETWORK.format("").replace("file='pxelinux.0'", attributes)
+    text = text.replace("<dhcp>", "<tftp root='/srv/tftp'/><dhcp>")
+    assert parse_definition("lab", text).dhcp_keys["boot_file"] == file
+
+
+@pytest.mark.parametrize(
     "line",
     [
         "<port isolated='yes'/>",

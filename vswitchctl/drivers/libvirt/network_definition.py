@@ -125,11 +125,20 @@ def _dhcp_keys(root: ET.Element, ip: ET.Element) -> Iterator[tuple[str, str | in
     for node in root.findall("domain[@name]"):
         yield "domain", node.attrib["name"]
     for node in ip.findall("dhcp/bootp"):
-        yield "boot_file", node.attrib["file"]
+        yield "boot_file", _find_boot_file(ip, node)
         yield "boot_server", node.get("server") or ip.attrib["address"]
     for node in ip.findall("dhcp/range/lease"):
         seconds = int(node.attrib["expiry"]) * _SECONDS[node.get("unit", "minutes")]
         yield "lease_time", min(seconds or _MAX_LEASE_SECONDS, _MAX_LEASE_SECONDS)  # 0 means for ever.
+
+
+def _find_boot_file(ip: ET.Element, bootp: ET.Element) -> str:
+    """Make a path on libvirt's TFTP server relative, as dnsmasq does (tftp_request in src/tftp.c)."""
+    file = bootp.attrib["file"]
+    tftp = ip.find("tftp")
+    if tftp is None or bootp.get("server") not in (None, ip.get("address")):
+        return file
+    return file.removeprefix(tftp.attrib["root"].rstrip("/") + "/").lstrip("/")
 
 
 def _find_lost_settings(root: ET.Element) -> Iterator[tuple[ET.Element, str]]:
