@@ -7,6 +7,7 @@ from typing import Final
 
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.diagnostics.health.check import HealthSnapshot
+from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.drivers.source_nat import lacks_source_nat
 from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.model.concerns import concerning
@@ -21,7 +22,6 @@ from vswitchctl.topology.queries.desired_libvirt_networks import list_joinable_n
 from vswitchctl.topology.similar_names import list_some
 
 _REASON: Final = "libvirt's NAT rules are missing, as they are after a reload of the firewall"
-_REMEDY: Final = "To restore them without stopping a VM, run: systemctl restart libvirtd"
 
 
 def observe_lost_nat(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fault]:
@@ -35,7 +35,7 @@ def observe_lost_nat(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fau
                     entity=Section.NETWORKS.id(name),
                     severity=Health.DOWN,
                     reason=f"the VMs of network {name} do not reach the outside, because {_REASON}",
-                    remedy=_REMEDY,
+                    remedy=_describe_remedy(),
                     cause=f"{LOST_NAT}{snapshot.host}:{stored.topology.name}/{name}",
                 )
 
@@ -66,9 +66,18 @@ def lost_nat_interruptions(change: HostChange) -> Iterator[InterruptionView]:
             yield InterruptionView(
                 kind=InterruptionKind.UNPLUGGED,
                 entity=Section.NETWORKS.id(name),
-                message=f"{effect}. {_REMEDY}",
+                message=f"{effect}. {_describe_remedy()}",
                 effect=effect,
             )
+
+
+def _describe_remedy() -> str:
+    """Advise a restart, because no call makes libvirt create its firewall chains a second time.
+
+    virNetworkUpdate and SIGHUP add the rules again, but fail without the chains (networkSetupPrivateChains
+    in src/network/bridge_driver_linux.c of libvirt 9.0 and 11.3).
+    """
+    return f"To restore them without stopping a VM, run: {restart_command()}"
 
 
 def _list_nat_networks(loop: LoopHandle, stored: Stored) -> Iterator[str]:
