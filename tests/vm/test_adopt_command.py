@@ -60,8 +60,8 @@ def start_default(host):
     host.virsh("net-autostart", "default")
 
 
-def boot(host, name, net="dhcp", kind="network", source="default"):
-    host.define(name, Nic(MACS[name], net, kind, source, offload=True))
+def boot(host, name, net="dhcp", kind="network", source="default", offload=True):
+    host.define(name, Nic(MACS[name], net, kind, source, offload=offload))
     return host.boot(name)
 
 
@@ -201,7 +201,7 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     until(lambda: "has no network 'Default'" in stack.call("status").stdout, "status notices the name")
 
 
-def test_another_machine_on_the_bridge_still_gets_its_lease_from_libvirt(host, stack):
+def test_another_machine_on_the_bridge_gets_and_keeps_its_lease_from_libvirt(host, stack):
     start_default(host)
     adopt(host, "default")
     host.run("sh", "-ec", OTHER_MACHINE)
@@ -210,6 +210,44 @@ def test_another_machine_on_the_bridge_still_gets_its_lease_from_libvirt(host, s
     said = host.run("ip", "netns", "exec", "box", "sh", "-c", ASK_FOR_A_LEASE)
     assert "length 1: ACK" in said, said
     assert "NACK" not in said, said
+
+    def address_of_db():
+        return next(iter(re.findall(r"([\d.]+) .* db ", stack.cli("show", "addresses", "default"))), "")
+
+    host.define("db", Nic(MACS["db"], "dhcp", "network", "default"))
+    until(address_of_db, "the VM has an address")
+    taken = address_of_db()
+    host.run("ip", "-n", "box", "link", "set", "eth0", "address", "52:54:00:bb:00:01")
+    host.run("ip", "netns", "exec", "box", "busybox", "udhcpc", "-fqn", "-t9", "-s/bin/true", "-r", taken)
+    assert re.search(f"52:54:00:bb:00:01 .* {taken}/", host.virsh("net-dhcp-leases", "default"))
+    host.virsh("start", "db", "--paused")
+    until(lambda: address_of_db() not in ("", taken), "the VM yields the address")
+    assert "also leased" not in stack.call("status").stdout
+    text = (host.directory / "adopted.yaml").read_text()
+    stack.apply_text(text.replace("addresses: {", f"addresses: {{db: {taken}, "))
+    until(lambda: "also leased to 52:54:00:bb:00:01" in stack.call("status").stdout, "status notices")
+
+
+def test_a_second_network_reaches_the_host_only_with_a_route_back(host, stack):
+    start_default(host)
+    adopt(host, "default")
+    text = (host.directory / "adopted.yaml").read_text().replace("[default]", "[default, dmz]")
+    text = text.replace("\nnetworks:\n", "\nnetworks:\n  dmz: {subnets: 10.5.0.0/24, gateway: 10.5.0.1}\n")
+    node = "ns1: {kind: namespace, bridge: ovs-default, interfaces: {eth0: {network: dmz, ip: auto}}}"
+    text = text.replace("\nnodes:\n", f"\nnodes:\n  {node}\n")
+    said = stack.apply_text(text)
+    assert re.search("ns1:eth0 → the LAN of network default .*not certain", said), said
+    always = f"expect: {{always: [{{from: {{network: dmz}}, to: {{cidr: {HOST}/32}}}}]}}"
+    file = host.directory / "asserted.yaml"
+    file.write_text(text + always)
+    assert "may lack a route" in stack.call("plan", str(file)).stderr
+    until(lambda: re.search("virbr0 state forwarding", host.run("bridge", "link")), "the link forwards")
+    assert host.answers(OUTSIDE)
+    assert not host.pings(HOST)
+    assert "no route back" in stack.cli("trace", "ns1", HOST, code=1)
+    host.run("ip", "route", "add", "10.5.0.0/24", "via", "192.168.122.254")
+    assert host.answers(HOST)
+    stack.cli("trace", "ns1", HOST)
 
 
 @pytest.mark.alone
@@ -304,6 +342,7 @@ def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
     stack.cli("up")
     until(lambda: not host.master(host.tap("db", MACS["db"])), "the VM has joined")
     assert "not plugged" in warn_about_removal(host)
+    assert "doubled" not in stack.call("doctor").stdout
     assert f"address {address_of(guest)} " in stack.cli("trace", "db", HOST)
     reaches(guest, HOST)
     assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
@@ -323,13 +362,34 @@ def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
     reaches(guest, OUTSIDE)
     until(lambda: RESTORE_NAT not in stack.call("status").stdout, "status accepts the owner's NAT")
 
+    host.run("sh", "-ec", f"{OTHER_MACHINE} ip -n box link set eth0 address {MACS['db']}")
+    host.run("ip", "-n", "box", "address", "add", "192.168.122.9/24", "dev", "eth0")
 
-def test_the_former_address_of_a_bridged_vm_can_go_to_another_machine(host, stack):
+    def notices_clone():
+        host.succeeds("ip", "netns", "exec", "box", "ping", "-c1", "-W1", GATEWAY)
+        return "doubled" in stack.call("status").stdout
+
+    until(notices_clone, "status notices a real duplicate")
+
+
+def test_a_bridged_vm_can_restart_without_the_daemon_and_give_its_address_away(host, stack):
     bridge = "ip link add br0 up type bridge; ip link set eth0 master br0"
     host.run("sh", "-ec", f"{LAN} {bridge}; ip address add {HOST}/24 dev br0")
     web = boot(host, "web", "192.0.2.21/24", "bridge", "br0")
-    db = boot(host, "db", "192.0.2.22/24", "bridge", "br0")
+    # With offloads, the userspace datapath has a veth device as the port, which outlives the VM.
+    boot(host, "db", "192.0.2.22/24", "bridge", "br0", offload=False)
     assert adopt(host, "br0").count(" answers") == 2
+    stack.kill_daemon()
+    host.virsh("destroy", "db")
+    db = host.boot("db")
+    assert host.master(host.tap("db", MACS["db"])) == "br0"
+    assert "restarted" in db.run(f"(echo restarted; sleep {scaled(2)}) | timeout 20 nc 192.0.2.21 7")[1]
+    reaches(web, "192.0.2.22")
+    stack.cli("up")
+    until(lambda: not host.master(host.tap("db", MACS["db"])), "the VM is plugged again")
+    reaches(db, "192.0.2.21")
+    stack.cli("trace", "web", "db")
+    stack.cli("verify")
     web.run("ip address flush eth0; ip address add 192.0.2.23/24 dev eth0")
     host.run("ip", "-n", "lan", "address", "add", "192.0.2.21/24", "dev", "eth0")
     reaches(db, "192.0.2.21", "192.0.2.23")
