@@ -364,7 +364,7 @@ SHORTEST_SETUP = (
 EXPECTED_WARNINGS: dict[Callable[[Site], None], tuple[str, ...]] = {
     adopt_the_vm_of_br0: ("Linux bridge 'br0' belongs to another program",),
     mirror_to_a_sensor: ("will no longer receive the traffic",),
-    derive_a_rule_in_audit_mode: ("are in audit mode", "audit mode ends"),
+    derive_a_rule_in_audit_mode: ("are in audit mode", "audit mode ends", "network 'web' lose NAT"),
     export_sflow_samples: ("sflow: packet headers", "can slow down a busy host"),
 }
 """The warnings that a step needs, because its own change weakens the site or it causes a fault."""
