@@ -165,7 +165,9 @@ def test_a_vm_reaches_the_internet_and_is_reached(provider, hosts, firewall):
         if firewall == "none":
             host.install_package(previous_package())
         host.install_package(package)
-        host.run("cd /root; " + block("sh", "vswitchctl init\nvswitchctl apply").partition("virt-install")[0])
+        host.run("cd /root; " + block("sh", "vswitchctl init\n"))
+        apply = block("sh", "vswitchctl apply topology.yaml --confirm").splitlines()[0]
+        host.run(f"cd /root; {apply} --yes; vswitchctl confirm local")
         check_session()
         open_firewall(host, firewall)
         vm.create("--network network=vms")
