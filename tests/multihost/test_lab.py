@@ -312,7 +312,7 @@ def test_doctor_sends_packets_of_full_size(healed: Lab) -> None:
 
 def test_the_documented_rehearsal(healed: Lab) -> None:
     """As it is printed, but for the lab's name; it is up before, and others need it afterwards."""
-    for line in documents.block("sh", "vswitchctl lab up").splitlines():
+    for line in documents.block("sh", "vswitchctl lab up topologies/").splitlines():
         _, _, verb, *arguments = shlex.split(line, comments=True)
         if verb in ("exec", "fail", "heal", "status"):
             healed.ok(verb, *arguments[1:])
