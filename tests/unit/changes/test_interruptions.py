@@ -117,6 +117,11 @@ qos:""",
         ("10.7.0.0/24", "10.7.0.0/16", ""),
         ("10.7.0.8/30", "10.7.0.8/31", ""),
         ("[5432]}", "[5433]}", "tracked"),
+        (
+            "log: true}",
+            "log: true}\n    - {direction: in, action: deny, stateful: false, protocol: sctp}",
+            "tracked",
+        ),
         ("[53, 69]", "[53]", "unknown"),
         ("10.7.0.0/24", "10.7.0.0/25", "unknown"),
         ("10.7.0.8/30", "10.7.0.8/29", "unknown"),
@@ -200,6 +205,34 @@ def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
     verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
     assert not verdicts.cut
     assert bool(verdicts.doubtful) == is_doubtful
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "state", "is_cut"),
+    [
+        ("", "stateful: false", "", True),
+        ("", "stateful: false, protocol: udp, ports: [40000]", "", True),
+        ("", "stateful: false, protocol: udp, ports: [53]", "", False),
+        ("", "stateful: false, to: 10.1.0.98/32", "", False),
+        ("", "stateful: false", "UNREPLIED", False),
+        ("stateful: false", "stateful: false, log: true", "", False),
+        ("", "log: true", "", False),
+    ],
+)
+def test_a_stateless_denial_cuts_the_connections_whose_replies_it_drops(old, new, state, is_cut) -> None:
+    text = SHOP.replace(
+        "tcp, ports: [5432]}", "udp, ports: [53]}\n    - {direction: out, action: deny, KEYS}"
+    )
+    versions = (stored(text.replace("KEYS", keys)) for keys in (old, new))
+    before, after = (replace(one, zones=allocate_zones(one.topology, {}, ())) for one in versions)
+    change = HostChange(before, after, None)
+    request = Ends("10.1.0.99", "10.1.0.12", 40000, 53)
+    entry = Connection("udp", request, Ends("10.1.0.12", "10.1.0.99", 53, 40000), 1, state=state)
+    sockets = Sockets("udp", "10.1.0.99", 40000, "10.1.0.12", 53)
+    connection = OpenConnection(entry, sockets, "", "db1:eth0", end="db1:eth0")
+    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    assert list(verdicts.cut) == [sockets] * is_cut
+    assert not verdicts.doubtful
 
 
 def test_a_connection_counts_once_if_its_router_has_first_seen_a_reply() -> None:

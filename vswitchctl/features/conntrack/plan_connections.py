@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property, partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
 
@@ -21,13 +21,14 @@ from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.model.document.assertions import Assertion
 from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.conntrack import FROM_PORT, Connection, Ends
+from vswitchctl.model.state.conntrack import FROM_PORT, UNREPLIED, Connection, Ends
 from vswitchctl.model.state.intent import Stored, zone_entity
-from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.model.topology import Interface, Topology, Uplink
 from vswitchctl.reachability.addresses import parse_address
 from vswitchctl.reachability.always import check_always
 from vswitchctl.reachability.parties import Site
 from vswitchctl.reachability.ranges import NOTHING
+from vswitchctl.reachability.rulings import Rulings
 from vswitchctl.reachability.services import OF_VERSION, asserted_services
 from vswitchctl.reachability.work import TooMuchWork, Work
 from vswitchctl.topology.queries.number_holders import holder_of
@@ -122,6 +123,7 @@ class Verdicts:
                 self.doubtful[connection.sockets] = connection
         self._check_peers(self._remaining(connections), taken)
         self._check_rules(self._remaining(connections))
+        self._check_replies(self._remaining(connections))
         self._check_paths(self._remaining(connections))
         # A connection that is certainly cut is no longer doubtful.
         self.doubtful = {found.sockets: found for found in self._remaining(self.doubtful.values())}
@@ -249,6 +251,21 @@ class Verdicts:
                 if reading in denied and reading not in denied_before:
                     self.doubtful[connection.sockets] = connection
 
+    def _check_replies(self, connections: Sequence[OpenConnection]) -> None:
+        """Cut each connection whose replies a stateless rule of its interface begins to drop."""
+        get_old = cache(partial(Rulings, self._rewiring.old))
+        get_new = cache(partial(Rulings, self._rewiring.new))
+        for connection in connections:
+            settings = self._rewiring.settings_after(connection.end) if connection.end else None
+            if settings is None or not settings.enforced_acls or UNREPLIED in connection.entry.state:
+                continue
+            drops = _list_reply_drops(get_new(), settings, connection.entry)
+            former = self._rewiring.interfaces[connection.end]
+            if not any(drops) or all(_list_reply_drops(get_old(), former, connection.entry)):
+                continue
+            verdict = self.cut if all(drops) else self.doubtful
+            verdict[connection.sockets] = connection
+
     def _check_paths(self, connections: Sequence[OpenConnection]) -> None:
         """Cut the connections whose endpoints are certainly connected before the change, but not after it."""
         rewiring = self._rewiring
@@ -293,6 +310,20 @@ class Verdicts:
         return bool(end) and (
             rewiring.interfaces[end].network in rewiring.rerouted or rewiring.changes_network(end)
         )
+
+
+def _list_reply_drops(rulings: Rulings, interface: Interface, entry: Connection) -> list[bool]:
+    """Say for each MAC address that the peer may have whether a stateless rule drops an entry's replies."""
+    reply = entry.reply
+    direction, peer = ("in", reply.source) if entry.mark & FROM_PORT else ("out", reply.destination)
+    bits = rulings.link_local_bits(interface.network, peer)
+    drops = []
+    for by_mac in rulings.mac_identities:
+        rule = rulings.find_rule(
+            interface.enforced_acls, direction, peer, entry.protocol, reply.destination_port, bits | by_mac
+        )
+        drops.append(rule is not None and not rule.allows and not rule.is_stateful)
+    return drops
 
 
 def _is_plain_outbound_udp(entry: Connection) -> bool:

@@ -38,7 +38,7 @@ def find_tightened(rewiring: Rewiring) -> tuple[set[str], set[str]]:
         for inbound in {rule.inbound for rule in new_rules}:
             before = [rule for rule in old_rules if rule.inbound == inbound]
             after = [rule for rule in new_rules if rule.inbound == inbound]
-            if not before or _allows_more(before, after):
+            if not before or _allows_more(before, after) or _denies_more_replies(before, after):
                 tightened.update(ends)
             if not before or _allows_more((rule for rule in before if not rule.stateful), after):
                 stateless.update(ends)
@@ -77,6 +77,12 @@ def _allows_more(old: Iterable[AclRule], new: Sequence[AclRule]) -> bool:
         else:
             return True
     return False
+
+
+def _denies_more_replies(old: Sequence[AclRule], new: Sequence[AclRule]) -> bool:
+    """Check for a new stateless denial, which also drops replies to the other direction."""
+    denials = (rule for rule in new if not rule.allow and not rule.stateful)
+    return not all(any(_covers(rule, denial) for rule in old) for denial in denials)
 
 
 def _covers(wide: AclRule, narrow: AclRule) -> bool:
