@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -22,6 +22,7 @@ from vswitchctl.features.lan.election import (
     ids_of,
     is_established,
     penalty,
+    rank_candidates,
     reports_unfit,
 )
 from vswitchctl.features.lan.handover import CUT_OFF_SUCCESSORS, MISSING_COPIES
@@ -123,6 +124,18 @@ def _has_flawless_peer(seat: Seat, networks: Iterable[str], heard: Collection[in
     """Return whether a peer in one of the networks reports no fault at all."""
     peers = chain.from_iterable(map(seat.peers, networks))
     return any(heard_standing(peer.mark, heard) is Standing.READY for peer in peers)
+
+
+def _own_nat(seat: Seat, state: UplinkElection, heard: Collection[int]) -> Iterator[str]:
+    """Yield the outside networks that the uplink wins if it is ready, whatever its present standing.
+
+    An uplink that is outdone has given them up, and must not return for one that a peer leaves later.
+    """
+    ready = replace(state, standing=Standing.READY, unfit=frozenset())
+    for network in seat.outside - state.unusable:
+        contest = seat.contests[network]
+        if not state.is_outdone and rank_candidates(contest, ready, heard)[0] == contest.own:
+            yield network
 
 
 def _awaited_copies(seat: Seat, snapshot: Snapshot) -> set[str]:
@@ -350,7 +363,8 @@ class Elector(PassWorker):
             if not is_kept or (has_successor and not is_comparing):
                 faulty.add(network)
         unfit = timers.unfit(now, faulty) & seat.outside
-        stranded = stranded_gateways(stored.topology, seat, movable, reach.isolated)
+        own_nat = _own_nat(seat, state, heard)
+        stranded = stranded_gateways(stored.topology, seat, movable, reach.isolated, own_nat)
         is_outdone = timers.is_outdone(now, has_better_peer=_has_flawless_peer(seat, stranded, heard))
         standing = Standing.CUT_OFF if unfit or unserved else Standing.READY
         return replace(state, unfit=unfit, is_outdone=is_outdone, standing=standing)

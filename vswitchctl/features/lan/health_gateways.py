@@ -14,7 +14,12 @@ from vswitchctl.features.lan.election import Candidate, heard_standing
 from vswitchctl.features.lan.gateway_layout import Gateway, gateways_of
 from vswitchctl.features.lan.handover import MISSING_COPIES
 from vswitchctl.features.lan.health_way_back import find_broken_ways, link_causes
-from vswitchctl.features.lan.inside_networks import dead_links, flapping_links, unserved_gateways
+from vswitchctl.features.lan.inside_networks import (
+    dead_links,
+    flapping_links,
+    stranded_gateways,
+    unserved_gateways,
+)
 from vswitchctl.features.lan.peer_reach import REACH, Reach
 from vswitchctl.features.lan.seats import Seat, seats_by_network
 from vswitchctl.model.entity_id import Section
@@ -209,19 +214,30 @@ def _judge_way_back(stored: Stored, gateway: Gateway, seat: Seat, snapshot: Snap
 
 
 def _judge_handicap(stored: Stored, gateway: Gateway, seat: Seat, snapshot: Snapshot) -> Fault | None:
-    """Return a fault if this host leaves a gateway to its peers for longer than a probation."""
+    """Return a fault if this host leaves a gateway to its peers for longer than a probation.
+
+    That includes an inside gateway that it should leave, but still runs.
+    """
     topology = stored.topology
     network = gateway.network
     host = seat.uplink.host
     state = seat.state(snapshot)
-    if network not in state.unfit and state.standing is not Standing.RETURNING:
+    unserved = unserved_gateways(topology, seat, state.lost)
+    stranded = stranded_gateways(topology, seat, unserved, state.isolated)
+    is_stranded = network in state.active and network in stranded
+    if not is_stranded and network not in state.unfit and state.standing is not Standing.RETURNING:
         return None
     view = partial(_view(topology, gateway), severity=Health.DEGRADED, cause=f"heartbeats:{topology.name}")
     subject = f"gateway {gateway.address} of network {network} has lost redundancy: host {host}"
     # The check of links reports the flapping, and the links may work at present.
-    if network in unserved_gateways(topology, seat, state.lost) and not flapping_links(stored, snapshot):
-        networks = _list_names("network", state.lost)
-        vlan_causes = (vlan_cause(topology.name, name) for name in sorted(state.lost))
+    if (is_stranded or network in unserved) and not flapping_links(stored, snapshot):
+        lost = state.lost
+        if is_stranded:
+            lost |= state.isolated
+            view = partial(view, severity=Health.DOWN)
+            subject = f"gateway {gateway.address} of network {network} is cut off: its active host {host}"
+        networks = _list_names("network", lost)
+        vlan_causes = (vlan_cause(topology.name, name) for name in sorted(lost))
         return view(
             reason=f"{subject} reaches no other host in {networks}, which the router needs",
             remedy=f"Repair the VLANs or the tunnels that carry {networks} to host {host}.",

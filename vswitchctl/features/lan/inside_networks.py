@@ -102,13 +102,18 @@ def unserved_gateways(topology: Topology, seat: Seat, lost: Collection[str]) -> 
 
 
 def stranded_gateways(
-    topology: Topology, seat: Seat, unserved: Collection[str], isolated: Collection[str]
+    topology: Topology,
+    seat: Seat,
+    unserved: Collection[str],
+    isolated: Collection[str],
+    own_nat: Iterable[str] = (),
 ) -> Iterator[str]:
     """Yield the inside networks for whose gateways an uplink should step back as a whole.
 
-    The heartbeats have no bits for them. A router with NAT does not displace the working NAT of another one.
+    The heartbeats have no bits for them. A router with NAT does not displace the working NAT of another one,
+    so `own_nat` names the outside networks that the uplink would give up.
     """
-    has_working_nat = bool(seat.outside.difference(unserved, isolated))
+    has_working_nat = bool(set(own_nat).difference(unserved, isolated))
     for router in topology.routers.values():
         if has_working_nat and router.outside in seat.outside:
             continue

@@ -29,6 +29,7 @@ from vswitchctl.features.lan.vlan_probes import (
 )
 from vswitchctl.features.routing.compile_routers import outside_hop_addresses
 from vswitchctl.model.document.derived_macs import vlan_probe_station
+from vswitchctl.model.state.gateways import Standing
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.state.uplink_findings import UplinkFinding
@@ -173,6 +174,8 @@ class PeerProber(PassWorker):
             silent_peers = seat.silent_peers(seat.heard(snapshot) | seat.heard(latest))
             reach = survey.reach(seat_paths, seat.outside, silent_peers)
             is_complete = reach.reached == seat_paths.keys() and not reach.unheard
+            if seat.state(latest).standing in (Standing.CUT_OFF, Standing.RETURNING):
+                is_complete = False  # A VLAN may fail again before the probation ends.
         finding = self._conclude(subject, survey, latest)
         if finding is None:
             finding = subject.finding(snapshot)

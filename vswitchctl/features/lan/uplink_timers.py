@@ -42,6 +42,11 @@ class Hold:
             self.until = now + self._seconds
         return now < self.until
 
+    def prolong(self, now: float, seconds: float) -> None:
+        """If the timer is on, keep it on for at least `seconds`."""
+        if now < self.until:
+            self.until = max(self.until, now + seconds)
+
 
 class _Probations:
     """The networks that have a fault, or had one less than `PROBATION_TIME` ago."""
@@ -87,11 +92,23 @@ class UplinkTimers:
         return now < self._returning.until
 
     def is_confirmed(self, now: float, *, has_lost_links: bool) -> bool:
-        """Return True once failed links have cut the uplink off for `CONFIRM_TIME`."""
-        return not self._confirming.update(not has_lost_links, now)
+        """Return True once failed links have cut the uplink off for `CONFIRM_TIME`.
+
+        No probation ends meanwhile, or the uplink would take back gateways that it cannot serve.
+        """
+        is_confirmed = not self._confirming.update(not has_lost_links, now)
+        if has_lost_links and not is_confirmed:
+            for hold in (self._returning, *self._unfit.holds.values()):
+                hold.prolong(now, COMPARE_TIME)
+        return is_confirmed
 
     def is_outdone(self, now: float, *, has_better_peer: bool) -> bool:
-        """Return True once a peer has been able to serve more than the uplink for `COMPARE_TIME`."""
+        """Return True once a peer has been able to serve more than the uplink for `COMPARE_TIME`.
+
+        An uplink on probation has no gateway to keep meanwhile, so its probation begins again at once.
+        """
+        if has_better_peer:
+            self._returning.prolong(now, PROBATION_TIME)
         return not self._matching.update(not has_better_peer, now)
 
     def is_comparing(self, now: float, *, lacks_network: bool) -> bool:
