@@ -214,10 +214,7 @@ def test_a_route_follows_its_next_hop(stack: Stack, tmp_path: Path) -> None:
                     lambda: traced(stack, "far", "10.9.0.1")["forth"]["fault"] is None, "the next hop replies"
                 )
                 said = traced(stack, "far", "10.9.0.1")["sentence"]
-                assert said.startswith(
-                    f"the packet from far:eth0 reaches endpoint {holder}:eth0, and that endpoint "
-                    "currently has virtual IP 10.9.0.1"
-                )
+                assert said == f"far:eth0 reaches 10.9.0.1 through {holder}:eth0"
                 assert (
                     f"{holder}:eth0"
                     in traced(stack, "far", f"{holder}:eth0", packet="ip_dst=10.9.0.1")["sentence"]

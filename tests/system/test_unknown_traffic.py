@@ -74,12 +74,14 @@ def test_traffic_that_an_endpoint_forwards_is_undecided(stack: Stack, tmp_path: 
     run("ip", "netns", "exec", "r2", "sysctl", "-qw", "net.ipv4.ip_forward=1")
     for source, target, address, next_hop in (
         ("a", "b", "10.3.0.11", "r1:eth0"),
-        ("a", "10.2.0.1", "10.2.0.1", "r1:eth0"),
         ("c", "b", "10.3.0.11", "r2:eth2"),
     ):
         until_pinged(source, address, "the endpoints forward the packet")
         assert f"reaches its next hop {next_hop}" in stack.cli("trace", source, target, code=1)
         assert "\nundecided" in history(source, target)
+    until_pinged("a", "10.2.0.1", "the next hop replies at its other address")
+    assert "a:eth0 reaches r1:eth0; the reply comes back" in stack.cli("trace", "a", "10.2.0.1")
+    assert "\nundecided" in history("a", "10.2.0.1")
     until_pinged("alone", "10.9.0.254", "the DNS service replies")
     assert "\nundecided" in history("alone", "10.9.0.254")
 
