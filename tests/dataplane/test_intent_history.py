@@ -21,7 +21,7 @@ from tests.support.simulation.strategies import topologies
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.schema_file import schema_path
-from vswitchctl.intent.topologies.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
+from vswitchctl.intent.topologies.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS, decode_patch
 from vswitchctl.intent.topologies.history_rows import UNKNOWN_SUMMARY
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities
@@ -134,7 +134,8 @@ def test_a_change_of_policy_stores_what_it_changes(connect: Open, server: Intent
     db.write_policy("wide", acl("web", 81))
     after = server.versions(*CONTENT)
     rows = {row["number"]: row["back"] for row in server.rows("Generation")}
-    assert max(map(len, rows.values())) < 300 and rows[3] == ""
+    assert max(map(len, rows.values())) < 300
+    assert decode_patch(rows[3]) == {"merge": {}, "era": "current"}
     touched = {table for (table, uuid), version in after.items() if before.get((table, uuid)) != version}
     assert touched == {"Topology", "ACL", "ACL_Rule", "History", "Generation"}
     assert db.document("wide", 1)[0] == wide
