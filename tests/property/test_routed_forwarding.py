@@ -11,6 +11,7 @@ from itertools import product
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from openflow_apps.routing.undeclared import NOTICE
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import arp_request, attachments, solicitation
 from tests.support.simulation.routing import owner, read, router_with
@@ -103,6 +104,18 @@ def warmed_up(topology: Topology) -> Fabric:
     return fabric
 
 
+def without_notices(topology: Topology, network: str, got: list[tuple[str, Frame]]):
+    """Remove the copies for other bridges, which only an uplink or a Linux bridge may pass on."""
+    switches = attachments(topology, network)
+    for receiver, frame in got:
+        if number(frame.dst) != NOTICE:
+            yield receiver, frame
+        elif topology.interface(receiver) is None:
+            assert receiver in switches
+        else:
+            assert isinstance(topology.nodes[switches[receiver]], LinuxBridge)
+
+
 @SLOW
 @given(ROUTED)
 def test_the_random_topologies_are_valid(topology: Topology) -> None:
@@ -184,7 +197,8 @@ def test_gateways_say_who_they_are_and_answer_pings_on_the_first_bridge(topology
         question = arp_request if version == 4 else solicitation
         if isinstance(topology.nodes[attachments(topology, network)[end]], LinuxBridge):
             continue  # it floods the question to its other hosts, too
-        ((asker, answer),) = fabric.deliver(end, question(mac, own, gateway))
+        got = fabric.deliver(end, question(mac, own, gateway))
+        ((asker, answer),) = without_notices(topology, network, got)
         assert (asker, answer.src, answer.dst) == (end, gateway_mac, mac)
         assert answer.value("arp_sha" if version == 4 else "ipv6_nd_tll") == number(gateway_mac)
         kind, proto, reply = ("icmpv4", 1, (8, 0)) if version == 4 else ("icmpv6", 58, (128, 129))

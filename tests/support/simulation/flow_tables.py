@@ -287,10 +287,11 @@ class Switch:
         state.frame = state.frame.having("nw_ttl", ttl - 1)
 
     def _clone(self, data: bytes, state: _State) -> None:
-        """To a copy: registers and frame are as before, and a meter inside ends nothing outside."""
-        frame, regs, at = state.frame, dict(state.regs), 6
+        """Act on a copy. Only with a shortened output does the datapath clone, and confine a meter's drop."""
+        frame, in_port, regs = state.frame, state.in_port, dict(state.regs)
+        at = 6
         apart = False
-        with contextlib.suppress(_Over):
+        try:
             while at < len(data):
                 action = parser.OFPAction.parser(data, at)
                 if getattr(action, "subtype", None) == OUTPUT_TRUNC:
@@ -298,8 +299,10 @@ class Switch:
                 else:
                     self._act(action, state)
                 at += int.from_bytes(data[at + 2 : at + 4], "big")
-        assert apart, "without a shortened output Open vSwitch clones nothing in the datapath"
-        state.frame, state.regs = frame, defaultdict(int, regs)
+        except _Over:
+            if not apart:
+                raise
+        state.frame, state.in_port, state.regs = frame, in_port, defaultdict(int, regs)
 
     def _learn(self, action: Any, state: _State) -> None:
         if type(action).__name__ == "NXActionLearn":
