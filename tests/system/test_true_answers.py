@@ -15,7 +15,7 @@ from tests.support.differential.trial import Trial
 
 __all__ = ["surrounded"]
 
-SEEDS = (0, 1, 2, 3, 4, 5, 10)
+SEEDS = (0, 1, 2, 3, 4, 6, 10, 26)
 CHANGES = 5
 
 MAX_UNDECIDED = {
@@ -29,7 +29,9 @@ MAX_UNDECIDED = {
 }
 """The share of its answers that each command may leave undecided.
 
-The file does not say what lies behind a host, and only stateful ACLs and NAT track connections.
+The file does not say what lies behind a host, and only stateful ACLs and NAT track connections. The
+shares differ widely between seeds, because one outside router or user's controller makes many pairs
+undecidable. The bounds therefore detect a change for `SEEDS`, and do not describe all topologies.
 """
 
 
