@@ -23,26 +23,16 @@ def site(tmp_path_factory):
         yield running
 
 
-def active_gateways(site: Site) -> set[tuple[str, str]]:
-    """Return (entity, host) for each gateway that a host has taken and not left."""
-    active = set()
-    for name in site.layout.hosts:
-        events = site.lab.api(name, "/events:latest?kind=gateway&host=.")
-        latest = {event["entity"]: event["kind"] for event in sorted(events, key=lambda one: one["number"])}
-        active |= {(entity, name) for entity, kind in latest.items() if kind == "gateway.taken"}
-    return active
-
-
 def change_hosts(site: Site, after: Layout) -> int:
     """Require that a change only moves the announced gateways, and return their number."""
     before = site.layout
-    expected = active_gateways(site)
+    expected = site.active_gateways()
     announcement = change(site, after)
     assert {entry["kind"] for entry in announcement.interruptions} <= {"gateway-moves", "mac-changes"}
     moves = [entry for entry in announcement.interruptions if entry["kind"] == "gateway-moves"]
     for move in moves:
         expected ^= {(move["entity"], host) for host in move["hosts"]}
-    until(lambda: active_gateways(site) == expected, f"the gateways are {sorted(expected)}", scaled(40))
+    until(lambda: site.active_gateways() == expected, f"the gateways are {sorted(expected)}", scaled(40))
     site.judge_streams(announcement, before)
     return len(moves)
 

@@ -23,6 +23,7 @@ from tests.support.routine.streams import Stream, open_stream, open_stream_to_gu
 from tests.support.soak.hosts import Host
 from tests.support.soak.journal import Journal
 from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
 
 DESK = "desk"
 """This machine is in the network of the VMs, on the physical LAN."""
@@ -55,7 +56,24 @@ class Site:
         self._remove_vlans()
         for vm in self.vms.values():
             vm.wait_for_boot()
+        until(self._has_avoided_faulty_host, "the host without a VLAN has left its gateways", scaled(60))
         self.open_streams()
+
+    def _has_avoided_faulty_host(self) -> bool:
+        """Check whether the missing VLAN has had its effect, which must not be blamed on a later change."""
+        self.hosts[layout.HOST_WITHOUT_STAGE].get("/health")  # The check probes the VLANs at once.
+        kept = {entity for entity, host in self.active_gateways() if host == layout.HOST_WITHOUT_STAGE}
+        return kept == {"networks/stage"}  # It hears no other host there.
+
+    def active_gateways(self) -> set[tuple[str, str]]:
+        """Return (entity, host) for each gateway that a host has taken and not left."""
+        active = set()
+        for name in self.layout.hosts:
+            events = self.lab.api(name, "/events:latest?kind=gateway&host=.")
+            events.sort(key=lambda event: event["number"])
+            latest = {event["entity"]: event["kind"] for event in events}
+            active |= {(entity, name) for entity, kind in latest.items() if kind == "gateway.taken"}
+        return active
 
     def close(self) -> None:
         while self.streams:
