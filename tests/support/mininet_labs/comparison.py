@@ -32,7 +32,9 @@ def _prepare(directory: Path, script: str) -> None:
 
 def _confined(stack: Stack, directory: Path, *command: str) -> str:
     env = {**stack.env, "OVS_RUNDIR": str(stack.rundir), "TMPDIR": str(directory), "SHELL": "/bin/sh"}
-    return run("unshare", "--mount", "sh", "-c", _CONFINE, str(directory), *command, env=env)
+    # Mininet ends its jobs with SIGHUP, which they would ignore if the tests run under nohup(1).
+    with_hangup = "env", "--default-signal=HUP"
+    return run(*with_hangup, "unshare", "--mount", "sh", "-c", _CONFINE, str(directory), *command, env=env)
 
 
 def _changed_files(directory: Path) -> dict[str, str | None]:
