@@ -140,10 +140,12 @@ def working(topology: Topology, intact: Topology) -> set[Fact]:
             facts.add(("pair", x, y))
     graphs = {network: build_network_graph(topology, network) for network in topology.networks}
     router = topology.routers["edge"]
+    orders = lan_gateways(intact, wires(intact)).orders  # Routed traffic needs one of these uplinks.
     for end, network in product(parties, topology.networks):
         own = parties[end].port.network
         switch = wires(topology).attached[own][end]
-        if network != own and not (network == router.outside and own in router.networks):
+        is_routed = own in router.networks and network in (*router.networks, router.outside)
+        if network != own and not is_routed:
             continue
         entered = {name for name, _ in parties[end].routes.segments}
         parts = sorted(nx.connected_components(graphs[network]), key=min)
@@ -151,7 +153,9 @@ def working(topology: Topology, intact: Topology) -> set[Fact]:
             *(parts[number] for name, number in parties[end].routes.segments if name == network)
         )
         for doors in list_exits(intact, network):
-            bridges = [wires(topology).attached[network][door] for door in doors if door in topology.nodes]
+            gateways = [door for door in doors if network != own and door in orders.get(network, ())]
+            usable = [door for door in gateways or doors if door in topology.nodes]
+            bridges = [wires(topology).attached[network][door] for door in usable]
             reached = [bridge in outer and nx.has_path(graphs[own], switch, bridge) for bridge in bridges]
             if network in entered and any(reached):
                 facts.add(("any", end, network, *doors))
