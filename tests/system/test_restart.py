@@ -113,6 +113,7 @@ def test_up_after_a_kill_starts_another_daemon(applied: Stack) -> None:
         pid = applied.daemon_pid()
         os.kill(pid, signal.SIGTERM)
         assert Path(f"/proc/{pid}").exists()
+        until(lambda: not (applied.run_dir / "api.sock").exists(), "the signal has reached the daemon")
         assert applied.cli("up").splitlines()[-1] == "Started the daemon."
     assert applied.daemon_pid() != pid
     assert applied.get("/topologies")
