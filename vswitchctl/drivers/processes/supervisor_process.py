@@ -10,6 +10,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, closing
 from typing import Final
 
@@ -51,6 +52,9 @@ def start_supervisor(settings: Settings) -> None:
     pidfile = settings.run_dir / "supervisor.pid"
     pidfile.write_text(f"{process.pid}\n")
     pidfile.chmod(0o600)
+    # The command line is empty until execve(2) has ended, so `stop_supervisor` would miss the process.
+    while supervisor_pid(settings) is None and process.poll() is None:
+        time.sleep(0.001)
 
 
 def stop_supervisor(settings: Settings) -> None:
