@@ -90,11 +90,14 @@ def elements(value: Any) -> list[Any]:
 
 
 def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> list[Any]:
-    """Run one durable transaction (RFC 7047 section 4.1.3), and return the results of its operations.
+    """Run one transaction (RFC 7047 section 4.1.3), and return the results of its operations.
 
-    Raises Unreachable and UserError.
+    A change is durable. Raises Unreachable and UserError.
     """
-    results: list[Any] = send_request(remote, "transact", [database, *operations, DURABLE_COMMIT])
+    # A host that is not a member may read, but the members refuse its 'commit'.
+    is_read = all(operation["op"] == "select" for operation in operations)
+    commit = [] if is_read else [DURABLE_COMMIT]
+    results: list[Any] = send_request(remote, "transact", [database, *operations, *commit])
     errors = [result for result in results if result and "error" in result]
     if errors:
         raise UserError(
