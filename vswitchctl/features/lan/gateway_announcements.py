@@ -27,6 +27,7 @@ from vswitchctl.reconcile.announcer import (
 )
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 
 REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
@@ -57,17 +58,28 @@ in that time would draw the NAT traffic of all standby hosts away from the activ
 
 
 class ActiveGateways(AnnouncementSource[AnsweredGateway]):
-    """Finds the gateways that have become active on this host, or whose standby hosts have changed."""
+    """Finds the gateways that have become active on this host, or whose standby hosts have changed.
+
+    A failed link counts too, because a host on a detour has missed the announcements that used its uplink.
+    """
 
     name = "announcements of gateways"
-    reads = ("last_pass.desired.answered",)
+    reads = ("last_pass.desired.answered", "last_pass.views")
 
     def __init__(self) -> None:
         self._active = frozenset[AnsweredGateway]()
+        self._failed: dict[str, FailedLinks] = {}
 
     def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
+        failed = {name: stored.failed for name, stored in last_pass.views.items()}
+        rerouted = {name for name in failed if failed[name] != self._failed.get(name)}
+        self._failed = failed
         previous = self._active
         self._active = frozenset(gateway for gateway in last_pass.desired.answered if not gateway.is_leaving)
+        for gateway in self._active & previous:
+            if gateway.macs and gateway.owner.topology in rerouted and not gateway.is_in_doubt:
+                macs_only = gateway._replace(addresses=())
+                yield Announcement([macs_only], NAT_REPEAT_INTERVALS, partial(self._is_active, gateway))
         for gateway in self._active - previous:
             is_wanted = partial(self._is_active, gateway)
             if not gateway.macs:
