@@ -55,6 +55,8 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatSite]:
         # The entries stay confirmed, as they do in a guest with a busy TCP connection.
         for family in ("ipv4", "ipv6"):
             in_guest(lab, "sysctl", "-qw", f"net.{family}.neigh.eth0.base_reachable_time_ms=7200000")
+            # An announcement makes an entry stale, and Linux deletes those if other labs fill its table.
+            in_guest(lab, "sysctl", "-qw", f"net.{family}.neigh.eth0.gc_stale_time=7200")
         for gateway in GATEWAYS:
             in_guest(lab, "ping", "-c1", "-W5", gateway)
         yield lab
