@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.samples.changed_shop import SHOP, stored
 from vswitchctl.api.plan_all_hosts import _plan_from_reply
+from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.cli.plan_text import interruption_lines
@@ -20,6 +21,7 @@ from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abando
 from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.intent.topologies.allocation import allocate_zones
 from vswitchctl.model.state.conntrack import Connection, Ends
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.interruptions import (
     CutConnection,
     InterruptionView,
@@ -136,6 +138,29 @@ def test_stateless_rules_cause_a_warning_only_if_they_allow_less(old: str, new: 
     cuts = HOOKS.cuts(HostChange(before, after, SimpleNamespace(host="hv1")))
     assert cuts.are_possible == bool(loss)
     assert any("db1:eth0" in entry.endpoints for entry in cuts.interruptions) == (loss == "unknown")
+
+
+@pytest.mark.parametrize("action", ["allow", "deny"])
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("22 23", "[22,23]", True),
+        ("[22,23]", "22 23", True),
+        ("20-24 25-29", "20-29", True),
+        ("22 24", "22-24", False),
+        ("22-24", "22 24", False),
+    ],
+)
+def test_merged_and_split_rules_cut_nothing(action: str, old: str, new: str, is_same: bool) -> None:
+    def with_rules(ports: str) -> Stored:
+        keys = f"direction: in, action: {action}, stateful: false, protocol: udp"
+        rules = "".join(f"    - {{{keys}, ports: {one}}}\n" for one in ports.split())
+        version = stored(SHOP.replace("  postgres:\n", f"  postgres:\n{rules}"))
+        return replace(version, zones=allocate_zones(version.topology, {}, ()))
+
+    cuts = HOOKS.cuts(HostChange(with_rules(old), with_rules(new), SimpleNamespace(host="hv1")))
+    denies_more = not is_same and (action == "deny") == ("-" in new)
+    assert cuts.are_possible == denies_more
 
 
 @pytest.mark.parametrize(("hosts", "is_paused"), [("hv1", False), ("hv1, hv2", True)])
@@ -278,3 +303,52 @@ def test_a_new_route_puts_only_its_own_destinations_at_risk(to: str, is_doubtful
     assert bool(verdicts.doubtful) == is_doubtful
     cuts = HOOKS.cuts(change)
     assert cuts.are_possible and not cuts.interruptions
+
+
+ADOPTED = """
+name: adopted
+networks:
+  default:
+    subnets: 192.168.122.0/24
+    gateway: 192.168.122.254
+    libvirt: default
+    adopted: {ip: 192.168.122.1, mac: "52:54:00:00:00:01"}
+  added: {subnets: 10.9.0.0/24, gateway: 10.9.0.1, libvirt: true}
+routers:
+  edge: {networks: [default, added], through_host: true, routes: [{to: 10.8.0.0/24, via: 10.9.0.5}]}
+nodes:
+  br0: {kind: bridge}
+  virbr0: {kind: linux-bridge, external: true, network: default, bridge: br0}
+  v1:
+    kind: vm
+    domain: v1
+    bridge: br0
+    interfaces: {"52:54:00:aa:00:01": {network: default, ip: 192.168.122.10/24}}
+  v2:
+    kind: vm
+    domain: v2
+    bridge: br0
+    interfaces:
+      "52:54:00:aa:00:02": {network: default, ip: 192.168.122.11/24}
+      "52:54:00:aa:00:03": {network: added, ip: 10.9.0.11/24}
+  n1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: added, ip: 10.9.0.5/24}}}
+"""
+
+
+def test_a_destroy_cuts_only_what_was_added_to_an_adopted_network() -> None:
+    before = stored(ADOPTED)
+    rewiring = Rewiring(before, None)
+    assert rewiring.disturbed == {"n1:eth0", "v2:52:54:00:aa:00:03"}
+    assert find_abandoned_networks(rewiring) == []
+    plan = declared_plan(before, None)
+    assert not plan.is_handover
+    lost = {(change.source, change.to) for change in plan.traffic if not change.gained}
+    assert ("v2:52:54:00:aa:00:03", "n1:eth0") in lost
+    assert all(rewiring.disturbed.intersection(pair) for pair in lost)
+
+
+def test_two_adopted_networks_lose_their_common_router() -> None:
+    adopted = 'gateway: 10.9.0.1, adopted: {ip: 10.9.0.2, mac: "52:54:00:00:00:02"}'
+    text = ADOPTED.replace("gateway: 10.9.0.1", adopted)
+    text += "  virbr1: {kind: linux-bridge, external: true, network: added, bridge: br0}\n"
+    assert not Rewiring(stored(text), None).returned_networks

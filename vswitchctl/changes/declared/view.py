@@ -65,7 +65,7 @@ def _compare(
         compared = before, after
         not_compared = tuple(list_uncompared(changes, before, after)) if old and new else ()
     else:
-        compared = (before, bridged) if old else (bridged, after)
+        compared = (before, bridged.topology) if old else (bridged.topology, after)
         not_compared = ("the move of the VMs between this topology and their Linux bridge",)
         unmatched = ()  # The VMs join only after the change.
     summary = summarize_traffic(*compared, impact=impact, resolves=resolves)
@@ -77,7 +77,7 @@ def _compare(
         partial_traffic=() if summary.is_complete else traffic,
         not_compared=not_compared,
         unmatched_vms=unmatched,
-        is_handover=bridged is not None,
+        is_handover=bridged is not None and bridged.is_whole,
     )
     return declared, summary
 

@@ -2,20 +2,65 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from typing import NamedTuple
+
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import LinuxBridge, Namespace, Router, Topology, Uplink, Vm
+from vswitchctl.topology.queries.routing import next_hop_network
 
 
-def model_before_adoption(topology: Topology) -> Topology | None:
-    """Return a topology without its filters and its ways in, or None if it does more than adopt VMs."""
+class Bridged(NamedTuple):
+    """What exists without a topology. `is_whole` is true if the topology does no more than adopt VMs."""
+
+    topology: Topology
+    is_whole: bool
+
+
+def model_before_adoption(topology: Topology) -> Bridged | None:
+    """Return the adopted networks without their filters and their ways in, or None if there are none."""
     if not any(network.adopted for network in topology.networks.values()):
         return None
     removal = Rewiring(Stored(topology, 0, {}), None)
-    if not removal.returned_networks or removal.returned_networks != removal.removed_leaves:
+    if not removal.returned_networks:
         return None
+    added = removal.removed_leaves - removal.returned_networks
     allow_all = Rule(direction="in", action="allow"), Rule(direction="out", action="allow")
-    no_ways_in: dict[str, object] = {"forwards": (), "floating": {}}
-    routers = {name: router.model_copy(update=no_ways_in) for name, router in topology.routers.items()}
-    return topology.model_copy(update={"acls": dict.fromkeys(topology.acls, allow_all), "routers": routers})
+    routers = {name: _reduce_router(topology, router, added) for name, router in topology.routers.items()}
+    remaining = _unplug(topology, added)
+    changes = {"acls": dict.fromkeys(topology.acls, allow_all), "routers": routers}
+    return Bridged(remaining.model_copy(update=changes), is_whole=not added)
+
+
+def _reduce_router(topology: Topology, router: Router, added: Collection[str]) -> Router:
+    networks = tuple(name for name in router.networks if name not in added)
+    routes = tuple(route for route in router.routes if next_hop_network(topology, router, route) not in added)
+    return router.model_copy(update={"networks": networks, "routes": routes, "forwards": (), "floating": {}})
+
+
+def _unplug(topology: Topology, networks: Collection[str]) -> Topology:
+    """Leave some networks without interfaces, joining VMs, uplinks and Linux bridges."""
+    nodes = dict(topology.nodes)
+    removed_ends = set[str]()
+    for name, node in topology.nodes.items():
+        if isinstance(node, Namespace | Vm):
+            kept = {port: one for port, one in node.interfaces.items() if one.network not in networks}
+            removed_ends.update(f"{name}:{port}" for port in node.interfaces.keys() - kept.keys())
+            nodes[name] = node.model_copy(update={"interfaces": kept})
+        elif isinstance(node, LinuxBridge) and node.network in networks:
+            del nodes[name]
+        elif isinstance(node, Uplink):
+            trunk = {network: vlan for network, vlan in node.trunk.items() if network not in networks}
+            untagged = None if node.network in networks else node.network
+            nodes[name] = node.model_copy(update={"trunk": trunk, "network": untagged})
+    links = []
+    for link in topology.links:
+        if all(end not in removed_ends and split_end(end).node in nodes for end in link.ends):
+            links.append(link)
+    closed = dict(topology.networks)
+    for name in networks:
+        closed[name] = closed[name].model_copy(update={"libvirt": None, "portgroups": {}})
+    return topology.model_copy(update={"networks": closed, "nodes": nodes, "links": tuple(links)})

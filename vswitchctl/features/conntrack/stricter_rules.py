@@ -13,10 +13,12 @@ from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.features.acl.compile_rules import AclSets, remove_covered_terms
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
 from vswitchctl.model.switch import AclRule
+from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 
+_PORT_COUNT = 2**16
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
 _KIND = attrgetter("allow", "stateful", "protocol", "icmp_type")
 
@@ -62,19 +64,23 @@ def _find_candidates(rewiring: Rewiring) -> dict[tuple[Acls, Acls], list[str]]:
 
 
 def _allows_more(old: Iterable[AclRule], new: Sequence[AclRule]) -> bool:
-    """Check whether an old rule that allows has no successor, or a new denial stands before that one."""
+    """Check whether an old rule that allows lacks successors, or a new denial stands before those."""
     denials = []
-    remaining = iter(new)
+    position = 0  # The last successor may also replace the next rule.
     for rule in old:
         if not rule.allow:
             denials.append(rule)
             continue
-        for successor in remaining:
-            if _covers(successor, rule):
+        missing = _list_ports(rule)
+        while position < len(new):
+            successor = new[position]
+            missing = _subtract(missing, rule, successor)
+            if not missing:
                 break
-            if not successor.allow and not any(_covers(denial, successor) for denial in reversed(denials)):
+            if not successor.allow and not _is_covered(successor, reversed(denials)):
                 return True
-        else:
+            position += 1
+        if missing:
             return True
     return False
 
@@ -82,15 +88,32 @@ def _allows_more(old: Iterable[AclRule], new: Sequence[AclRule]) -> bool:
 def _denies_more_replies(old: Sequence[AclRule], new: Sequence[AclRule]) -> bool:
     """Check for a new stateless denial, which also drops replies to the other direction."""
     denials = (rule for rule in new if not rule.allow and not rule.stateful)
-    return not all(any(_covers(rule, denial) for rule in old) for denial in denials)
+    return not all(_is_covered(denial, old) for denial in denials)
 
 
-def _covers(wide: AclRule, narrow: AclRule) -> bool:
-    """Check whether a rule does the same as another one to all packets of the latter."""
-    if _KIND(wide) != _KIND(narrow):
-        return False
-    if wide.ports and not (narrow.ports and set(narrow.ports) <= set(wide.ports)):
-        return False
+def _is_covered(rule: AclRule, others: Iterable[AclRule]) -> bool:
+    """Check whether other rules together do the same as a rule to all of its packets."""
+    missing = _list_ports(rule)
+    for other in others:
+        missing = _subtract(missing, rule, other)
+        if not missing:
+            return True
+    return False
+
+
+def _subtract(ports: Ranges, rule: AclRule, other: AclRule) -> Ranges:
+    """Remove the ports at which another rule does the same as `rule` for all of its peers."""
+    if _KIND(other) != _KIND(rule) or not _has_all_peers(other, rule):
+        return ports
+    return ports - _list_ports(other)
+
+
+def _has_all_peers(wide: AclRule, narrow: AclRule) -> bool:
     if wide.peers is None or narrow.peers is None:
         return wide.peers is None
     return tuple(remove_covered_terms(wide.peers + narrow.peers)) == wide.peers
+
+
+def _list_ports(rule: AclRule) -> Ranges:
+    """Return the ports that a rule matches. Each mask is a prefix, and an empty one matches all ports."""
+    return Ranges.of((first, first + _PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
