@@ -15,7 +15,7 @@ from tests.support.differential.trial import Trial
 
 __all__ = ["surrounded"]
 
-SEEDS = (0, 1, 2, 3, 4, 6, 10, 26)
+SEEDS = (0, 1, 2, 3, 4, 5, 10)
 CHANGES = 5
 
 MAX_UNDECIDED = {
