@@ -141,9 +141,6 @@ def started() -> Iterator[Stack]:
     try:
         with noted_on_failure():
             it.cli("up")
-            # `up` does not wait for the supervisor, whose command line is empty until its execve(2) ends.
-            supervisor = Path("/proc", (it.run_dir / "supervisor.pid").read_text().strip())
-            until((supervisor / "cmdline").read_bytes, "the supervisor has started")
             yield it
     finally:
         try:
