@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-_PORT_COUNT = 0x10000
+PORT_COUNT = 0x10000
 
 
 def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
@@ -17,11 +17,11 @@ def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
         while start <= last:
             # A mask matches a block of ports whose size is a power of two that divides the first port.
             lowest_set_bit = start & -start
-            largest_aligned = lowest_set_bit or _PORT_COUNT  # Every size divides port 0.
+            largest_aligned = lowest_set_bit or PORT_COUNT  # Every size divides port 0.
             remaining = last - start + 1
             largest_fitting = 1 << (remaining.bit_length() - 1)
             size = min(largest_aligned, largest_fitting)
-            mask = _PORT_COUNT - size  # For example, a block of 16 ports has the mask 0xfff0.
+            mask = PORT_COUNT - size  # For example, a block of 16 ports has the mask 0xfff0.
             yield start, mask
             start += size
 

@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import next_hop_network
 
 
 class Bridged(NamedTuple):
-    """What exists without a topology. `is_whole` is true if the topology does no more than adopt VMs."""
+    """The model of adopted VMs on their Linux bridge. `is_whole` is true if the topology only adopts VMs."""
 
     topology: Topology
     is_whole: bool

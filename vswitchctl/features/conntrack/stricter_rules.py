@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
 from vswitchctl.changes.rewiring import Rewiring
+from vswitchctl.compiler.port_masks import PORT_COUNT
 from vswitchctl.features.acl.compile_rules import AclSets, remove_covered_terms
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
 from vswitchctl.model.switch import AclRule
@@ -18,7 +19,6 @@ from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 
-_PORT_COUNT = 2**16
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
 _KIND = attrgetter("allow", "stateful", "protocol", "icmp_type")
 
@@ -116,4 +116,4 @@ def _has_all_peers(wide: AclRule, narrow: AclRule) -> bool:
 
 def _list_ports(rule: AclRule) -> Ranges:
     """Return the ports that a rule matches. Each mask is a prefix, and an empty one matches all ports."""
-    return Ranges.of((first, first + _PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
+    return Ranges.of((first, first + PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
