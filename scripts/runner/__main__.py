@@ -184,7 +184,10 @@ def main() -> int:
     options = parse_options(sys.argv[1:])
     started = time.monotonic() - options.spent
     deadline = started + 60 * options.budget - SECONDS_FOR_THE_END
-    # A job in the background of a shell ignores SIGINT, and so would the tests that send it: signal(7).
+    # A job in the background of a shell ignores SIGINT, and one under nohup ignores SIGHUP. The tests that
+    # send those would inherit that, unless the signal has a handler here: signal(7).
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
     logs = ROOT / "build/test-logs" / time.strftime("%Y%m%d-%H%M%S")
