@@ -97,6 +97,18 @@ def apply(stack: Stack, directory: Path, topology: dict) -> str:
     return done.stdout + done.stderr
 
 
+def verdicts(result: dict, source: str, to: str) -> dict[str, str]:
+    """Return what `verify` says about the direct ICMP and TCP between two namespaces."""
+    group_of = {end: number for number, group in enumerate(result["groups"]) for end in group["members"]}
+    groups = group_of[f"{source}:eth0"], group_of[f"{to}:eth0"]
+    (cell,) = (cell for cell in result["cells"] if (cell["source"], cell["to"]) == groups)
+    names = {1: "icmp", 6: "tcp"}
+    kinds = zip(result["traffic"], cell["why"], strict=True)
+    return {
+        names[kind["protocol"]]: why for kind, why in kinds if kind["protocol"] in names and not kind["way"]
+    }
+
+
 @contextmanager
 def counted_pings(namespace: str, address: str) -> Iterator[list[int]]:
     """Ping 50 times a second. Afterwards, the list has the sequence number of each reply."""
@@ -152,10 +164,19 @@ def test_apps_carry_packets_and_discover_the_links(stack: Stack, tmp_path: Path)
         assert "os_ken/topology/switches.py:" in stack.cli("flows", "s1")
         stack.cli("trace", "m1", "m2")
         result = stack.json("verify", "sdn", code=1)
-        assert {member for group in result["groups"] for member in group["members"]} == {"m1:eth0", "m2:eth0"}
+        assert verdicts(result, "m1", "m2") == {"icmp": "reaches", "tcp": "no-rule"}
+        assert verdicts(result, "h1", "m2") == {"icmp": "undecided", "tcp": "no-rule"}
+        assert verdicts(result, "h1", "h2") == {"icmp": "undecided", "tcp": "undecided"}
         assert [unknown["kind"] for unknown in result["unknowns"]] == ["own-controller"] * 2
         assert not result["differences"]
+        assert "nothing" not in stack.cli("verify", "sdn", "--from", "h1", code=1)
         assert any("sdn/s1, sdn/s2" in assumption["text"] for assumption in result["assumptions"])
+        assert not stack.json("verify", "sdn", "--probe", code=1)["differences"]
+        for match, pair in (("nw_src=10.0.0.1", "h1:eth0 m1:eth0"), ("nw_dst=10.0.0.1", "m1:eth0 h1:eth0")):
+            stack.ofctl("add-flow", "br0", f"priority=65001,tcp,{match},actions=drop")
+            differences = stack.json("verify", "sdn", code=1)["differences"]
+            assert pair in {f"{one['source']} {one['to']}" for one in differences}
+            stack.ofctl("--strict", "del-flows", "br0", f"priority=65001,tcp,{match}")
     stack.cli("restart")
     assert pings("h1", "10.0.0.2"), "a new daemon leaves the flows of the controller alone"
 

@@ -41,8 +41,8 @@ def probe_differences(
     Raise UserError if the topology has no namespace on this host, or if the caller is not root.
     """
     topology = matrix.topology
-    possible_senders = _in_namespaces(topology, sources)
-    receivers = _in_namespaces(topology, targets)
+    possible_senders = _select_probed(matrix, sources)
+    receivers = _select_probed(matrix, targets)
     elsewhere = _namespaces_elsewhere(topology)
     external = {name for name, node in topology.nodes.items() if has_own_namespace(node) and node.external}
     # No probe can run in a namespace that is on another host or belongs to another program.
@@ -108,8 +108,10 @@ def _explain_skipped_probes(
     return tuple(notes)
 
 
-def _in_namespaces(topology: Topology, endpoints: Sequence[str]) -> list[str]:
-    return [end for end in endpoints if has_own_namespace(topology.nodes[split_end(end).node])]
+def _select_probed(matrix: Expectations, ends: Sequence[str]) -> list[str]:
+    """Return the ends in namespaces, except those whose packets a user's controller decides about."""
+    managed = (end for end in ends if not matrix.endpoints[end].station.controlled_bridge)
+    return [end for end in managed if has_own_namespace(matrix.topology.nodes[split_end(end).node])]
 
 
 def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:

@@ -260,7 +260,8 @@ def _cell_lines(view: VerifyView, cell: CellView) -> Iterator[str]:
     if not passing and not undecided and len(reasons) == 1:
         yield f"{source} → {to}: nothing, because {next(iter(reasons))}"
         return
-    yield f"{source} → {to}: {_format_traffic(view.traffic, passing) or 'nothing'}"
+    if passing or not undecided:
+        yield f"{source} → {to}: {_format_traffic(view.traffic, passing) or 'nothing'}"
     directly = " on the direct path" if indirect else ""
     for reason, affected in reasons.items():
         yield f"    blocked{directly} for {_format_traffic(view.traffic, affected)}: {reason}"

@@ -50,6 +50,7 @@ def judge_verify(
 ) -> None:
     managed = [name for name in list_interfaces(document) if not is_controlled(document, name)]
     view = _verify(stack, random.choice(managed))
+    _judge_controlled(stack, document, tally)
     tally.judge("verify", not view["differences"], f"finds differences: {view['differences'][:2]}")
     faults = [*view["blocked"], *view["other_faults"]]
     tally.judge("verify", not faults, f"finds faults: {faults[:1]}")
@@ -95,7 +96,6 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
     topology = load(document)
     kinds = with_other_ways(list_traffic_classes(topology), topology)
     cells = dict(_list_cells(view))
-    controlled = {f"{name}:eth0" for name in list_interfaces(document) if is_controlled(document, name)}
     made = set()
     for packet, some in fates.items():
         for fate in some:
@@ -113,9 +113,6 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
         ports = [port for port in list_ports(protocol) if any(first <= port <= last for first, last in spans)]
         real = [(*pair, kind.way, kind.version, port) in made for port in ports]
         why = cells[pair]["why"][index] if pair in cells else "no cell"
-        if why == "no cell" and not controlled.isdisjoint(pair):
-            _judge_exclusion(view, document, controlled.intersection(pair), tally)
-            why = "undecided"
         # One forwarded port makes its whole kind of traffic reachable.
         for arrives in [any(real)] if kind.way is Way.NAT else real:
             if why == "undecided":
@@ -124,15 +121,15 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
                 tally.judge("verify", arrives == (why == "reaches"), f"'{why}' for {kind.text} of {pair}")
 
 
-def _judge_exclusion(view: Any, document: Document, endpoints: set[str], tally: Tally) -> None:
-    """Require that `verify` names each bridge whose endpoints it leaves to a user's controller.
-
-    These answers have a count of their own, so that they do not dilute the share of undecided ones.
-    """
-    named = {unknown["bridge"] for unknown in view["unknowns"] if unknown["kind"] == "own-controller"}
-    for endpoint in endpoints:
-        bridge = find_bridge(document, endpoint.removesuffix(":eth0"))
-        tally.judge("verify's exclusions", bridge in named, f"omits {endpoint} without naming {bridge}")
+def _judge_controlled(stack: Stack, document: Document, tally: Tally) -> None:
+    """Require that `verify` traces the endpoints of a user's controller, and names the bridge as unknown."""
+    for name in list_interfaces(document):
+        if is_controlled(document, name):
+            view = _verify(stack, name)
+            named = {unknown["bridge"] for unknown in view["unknowns"] if unknown["kind"] == "own-controller"}
+            is_right = view["proof"]["traces"] and not view["differences"] and not view["blocked"]
+            tally.judge("verify with a controller", is_right, f"{view['proof']}, {view['differences'][:2]}")
+            tally.judge("verify with a controller", find_bridge(document, name) in named, f"names {named}")
 
 
 def _is_plain(document: Document, place: Place) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
@@ -20,6 +20,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
 from vswitchctl.topology.graph.paths import forwarding, pair
+from vswitchctl.topology.queries.controllers import border_bridges
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 from vswitchctl.topology.similar_names import list_some, suggest_name
 
@@ -29,7 +30,7 @@ class Sender:
     """The source of a packet, and the bridge port through which the packet enters Open vSwitch.
 
     - `end` is the name of the source, such as 'web1:eth0' or 'wan'.
-    - `via` names the Linux bridge that the packet crosses first, if any.
+    - `via` names the Linux bridge that the packet crosses first, if any. Also see `enter_managed_bridge`.
     - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
     - `arrival_network` names the network in which the packet arrives, if known.
     - `is_host` is true if the host itself sends the packet into the uplink of a router with `through_host`.
@@ -126,6 +127,23 @@ def refuse_controlled(sender: Sender) -> None:
             "decides where they go",
             f"to see the controller's flows, run: vswitchctl flows {sender.bridge}",
         )
+
+
+def enter_managed_bridge(names: HostNames, sender: Sender) -> Sender:
+    """Let the packets of a sender on a controller's bridge begin where they enter a managed bridge.
+
+    `via` is then the controller's bridge at the other end of that link. Other senders stay as they are.
+    """
+    border = border_bridges(sender.topology).get(sender.bridge)
+    if border is None:
+        return sender
+    for (bridge, port), peer in names.port_peers.items():
+        if peer == border and bridge not in names.controlled:
+            return replace(sender, bridge=bridge, port=port, via=border)
+    raise UserError(
+        f"bridge '{border}' is not currently connected to a managed bridge",
+        "to check the links, run: vswitchctl show links",
+    )
 
 
 def find_sender(names: HostNames, text: str) -> Sender:

@@ -23,6 +23,7 @@ from vswitchctl.reachability.routers import Entrance, router_models
 from vswitchctl.reachability.services import EVERY_SERVICE, services
 from vswitchctl.reachability.work import Work
 from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.controllers import border_bridges
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, Traffic, list_traffic_classes
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
@@ -50,6 +51,7 @@ class Expectations:
     """The verdicts on each kind of traffic between the endpoints of a topology, computed on demand.
 
     The parameters `source` and `to` are names of endpoints if they are strings, or else indexes in `classes`.
+    A bridge with a user's controller is taken to pass every packet, so that the managed bridges are checked.
     """
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
@@ -94,6 +96,7 @@ class Expectations:
             traits = (
                 station.port,
                 station.acls,
+                bool(station.controlled_bridge),
                 endpoint.party.identity,
                 endpoint.party.routes,
                 signature_of(endpoint.primary),
@@ -163,8 +166,10 @@ def _list_endpoints(site: Site) -> Iterator[Endpoint]:
     topology = site.topology
     attached = wires(topology).attached
     for station in site.stations:
-        if station.is_stand_in or station.port.is_uplink or station.bypasses or station.controlled_bridge:
+        if station.is_stand_in or station.port.is_uplink or station.bypasses:
             continue
+        if station.controlled_bridge and station.controlled_bridge not in border_bridges(topology):
+            continue  # None of its packets meets a flow of vswitchctl.
         network = station.port.network
         yield Endpoint(
             end=station.name,

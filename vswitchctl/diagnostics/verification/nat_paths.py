@@ -96,8 +96,9 @@ def _traffic_of(service: int) -> Traffic:
 
 def find_nat_paths(expected: Expectations) -> Iterator[NatPath]:
     """Yield each way in or out on which the ACLs let some ping, TCP or UDP packet or forwarded port pass."""
+    managed = [endpoint for endpoint in expected.endpoints.values() if not endpoint.station.controlled_bridge]
     for router in router_models(expected.topology):
-        inside = [endpoint for endpoint in expected.endpoints.values() if endpoint.network in router.networks]
+        inside = [endpoint for endpoint in managed if endpoint.network in router.networks]
         for version in VERSIONS:
             if routes_to_outside(expected.topology, expected.topology.routers[router.name], version):
                 paths = _Outside(expected.site, router, version).list_paths(inside)

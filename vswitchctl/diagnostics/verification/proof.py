@@ -20,7 +20,7 @@ from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.views import topology_view
 from vswitchctl.diagnostics.tracing.decision import Decision
-from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, refuse_controlled
+from vswitchctl.diagnostics.tracing.entry import Sender, enter_managed_bridge, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.equal_paths import Hashes
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
@@ -527,8 +527,7 @@ class _Proof:
             try:
                 names = self._switches.cross(split_end(end).node)
                 found = find_sender(names, f"{self._stored.topology.name}/{end}")
-                refuse_controlled(found)
-                self._senders[end] = found
+                self._senders[end] = enter_managed_bridge(names, found)
             except UserError as error:
                 # A copy has no traceback, whose frames would form a reference cycle with this object.
                 self._senders[end] = copy(error)
@@ -558,6 +557,8 @@ class _Proof:
         """
         source = self._locate_endpoint(sampled.source)
         to = self._locate_endpoint(sampled.to)
+        if source.via == to.via and source.via in self._switches.names.controlled:
+            raise UserError(f"the controller of bridge {source.via} decides about these packets")
         if source.via and source.via == to.via:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
         traffic = self._expectations.traffic[sampled.traffic]
@@ -692,7 +693,8 @@ class _Proof:
             min(self._endpoint_mtu(source), self._endpoint_mtu(to)),
             packet.ip_version,
         )
-        delivered = decision.verdict == "delivered"
+        is_handed_over = to.via in self._switches.names.controlled and to.via in walk.reached
+        delivered = decision.verdict == "delivered" or is_handed_over
         return _TraceOutcome(
             delivered=delivered,
             decision=decision,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from vswitchctl.model.entity_id import Section, split_entity
 
@@ -32,7 +32,7 @@ class Why(StrEnum):
 class Verdict(NamedTuple):
     """A prediction of whether a packet and its reply pass between two endpoints.
 
-    - `entity` names the responsible ACL or router, such as 'acls/web'.
+    - `entity` names the responsible ACL, router or controller's bridge, such as 'acls/web'.
     - `rule` is the number of the matching ACL rule, or 0 if there is none.
     - `back` is true if only the reply is dropped.
     - `at_source` is true if the drop happens at the endpoint that opens the connection.
@@ -52,6 +52,18 @@ class Verdict(NamedTuple):
         return self._replace(why=why, entity=Section.ACLS.id(entry.acl), rule=entry.number)
 
 
+_BEYOND_CONTROLLERS: Final = frozenset({Why.RULE, Why.NO_RULE, Why.ADDRESS, Why.TENANT, Why.NETWORK})
+"""The causes of a drop that hold even if a user's controller acts as a router."""
+
+
+def with_controllers(verdict: Verdict, source: Endpoint, to: Endpoint) -> Verdict:
+    """Leave a verdict undecided if the controller of an endpoint's bridge can change the packet's fate."""
+    bridge = source.station.controlled_bridge or to.station.controlled_bridge
+    if not bridge or verdict.why in _BEYOND_CONTROLLERS:
+        return verdict
+    return Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge))
+
+
 def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
     if verdict.entity:
@@ -68,6 +80,8 @@ def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     endpoint = source if verdict.at_source else to
     name = split_entity(verdict.entity).name
     allowed_by_rule = f"allowed by rule {verdict.rule} of ACL {name}"
+    by_controller = f"the controller of bridge {name} decides"
+    by_outside = f"{packet} arrives only if an outside system sends it back in"
     sentences = {
         Why.REACHES: allowed_by_rule if verdict.rule else "nothing blocks the packet",
         Why.RULE: f"rule {verdict.rule} of ACL {name} denies {packet}",
@@ -85,6 +99,6 @@ def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
         Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
         Why.CUT: "no links connect the two endpoints",
         Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
-        Why.UNDECIDED: f"{packet} arrives only if an outside system sends it back in",
+        Why.UNDECIDED: by_controller if verdict.entity else by_outside,
     }
     return sentences[verdict.why]

@@ -22,8 +22,8 @@ def find_unknowns(bridge: BridgeView) -> Iterator[UnknownView]:
     if bridge.controlled:
         yield unknown(
             kind="own-controller",
-            reason=f"{place} belongs to a user's controller, so its endpoints were not verified",
-            remedy="Test them with real packets.",
+            reason=f"{place} belongs to a user's controller, so what it forwards was not verified",
+            remedy="Test its endpoints with real packets.",
         )
     if bridge.read_error:
         yield unknown(

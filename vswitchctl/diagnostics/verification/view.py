@@ -7,7 +7,13 @@ from itertools import permutations
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import Verdict, Why, deciding_entity, explain_verdict
+from vswitchctl.diagnostics.verification.reasons import (
+    Verdict,
+    Why,
+    deciding_entity,
+    explain_verdict,
+    with_controllers,
+)
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.topology.queries.traffic_classes import Traffic, Way
@@ -38,7 +44,7 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
     a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Traffic
-    through NAT is not checked.
+    through NAT is not checked, and neither are the endpoints on the bridge of a user's controller.
     """
     expect = expectations.topology.expect
     if expect is None or not expect.checks_groups:
@@ -46,9 +52,11 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
     expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
     examples_by_classes: dict[tuple[int, int], _Examples] = {}
     for a, b in expectations.pairs():
-        if expectations.site.ways.leaves_into(
-            expectations.endpoints[a].network, expectations.endpoints[b].network
-        ):
+        source = expectations.endpoints[a]
+        to = expectations.endpoints[b]
+        if source.station.controlled_bridge or to.station.controlled_bridge:
+            continue
+        if expectations.site.ways.leaves_into(source.network, to.network):
             continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
         classes = expectations.class_of[a], expectations.class_of[b]
         if classes not in examples_by_classes:
@@ -165,7 +173,8 @@ def _build_cells(
             pair = next(expectations.pairs_of(source_class, target_class), None)
             if pair is None:
                 continue
-            verdicts = expectations.verdicts(*pair)
+            source, to = (expectations.endpoints[end] for end in pair)
+            verdicts = [with_controllers(verdict, source, to) for verdict in expectations.verdicts(*pair)]
             if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
                 continue
             decisions = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]

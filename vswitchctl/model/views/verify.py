@@ -77,8 +77,8 @@ class CellView(View):
     why: tuple[str, ...] = Field(
         description=(
             "For each traffic class, a keyword that explains the result, such as 'rule', 'no-rule', "
-            "'route' or 'address'. With 'undecided', `reaches` is false, but an outside system may pass the "
-            "packets on."
+            "'route' or 'address'. With 'undecided', `reaches` is false, but an outside system or a "
+            "user's controller may pass the packets on."
         )
     )
     reasons: tuple[str, ...] = Field(

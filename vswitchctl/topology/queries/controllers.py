@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 from vswitchctl.model.derived import PLACEMENT, derived
 from vswitchctl.model.document.node_index import index_nodes
-from vswitchctl.model.document.nodes import has_controller
+from vswitchctl.model.document.nodes import has_controller, is_managed_bridge
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology
+from vswitchctl.topology.graph.components import components
 
 
 def controlled_bridges(topology: Topology) -> dict[str, Bridge]:
@@ -28,6 +29,18 @@ def controlled_ends(topology: Topology) -> Mapping[str, str]:
             if peer in bridges and end not in topology.nodes:
                 ends[end] = peer
     return ends
+
+
+@derived(*PLACEMENT)
+def border_bridges(topology: Topology) -> Mapping[str, str]:
+    """Map each bridge with a controller to the one through which it reaches the managed bridges, if any."""
+    bridges = controlled_bridges(topology)
+    if not bridges:
+        return {}
+    ways = [(end, peer) for link in topology.links for end, peer in link.ways if end in bridges]
+    borders = {end for end, peer in ways if is_managed_bridge(topology.nodes.get(peer))}
+    groups = components(((end, peer) for end, peer in ways if peer in bridges), bridges)
+    return {name: border for group in groups for border in group & borders for name in group}
 
 
 def seen_from_managed_bridges(topology: Topology) -> Topology:

@@ -1,0 +1,60 @@
+"""`verify` says about the endpoints of a user's controller only what the managed bridges decide."""
+
+from __future__ import annotations
+
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.reasons import Why, with_controllers
+from vswitchctl.diagnostics.verification.view import find_unmet_expectations
+from vswitchctl.topology.load import load_text
+from vswitchctl.topology.queries.controllers import border_bridges
+
+SITE = """
+name: site
+tenants: {red: {}, blue: {}}
+networks:
+  lab: {tenant: red, subnets: [10.0.0.0/24, 10.1.0.0/24]}
+  island: {tenant: red, subnets: 10.2.0.0/24}
+  office: {tenant: blue, subnets: 10.3.0.0/24}
+nodes:
+  br0: {kind: bridge}
+  s1: {kind: bridge, controller: 'unix:/run/app', network: lab, bridge: br0}
+  s2: {kind: bridge, controller: 'unix:/run/app', network: lab, bridge: s1}
+  s3: {kind: bridge, controller: 'unix:/run/app', network: island}
+  near: {kind: namespace, tenant: red, bridge: s1, interfaces: {eth0: {network: lab, ip: 10.0.0.1/24}}}
+  far: {kind: namespace, tenant: red, bridge: s2, interfaces: {eth0: {network: lab, ip: 10.1.0.1/24}}}
+  alone: {kind: namespace, tenant: red, bridge: s3, interfaces: {eth0: {network: island, ip: 10.2.0.1/24}}}
+  server: {kind: namespace, tenant: red, bridge: br0, interfaces: {eth0: {network: lab, ip: 10.0.0.2/24}}}
+  pc: {kind: namespace, tenant: blue, bridge: br0, interfaces: {eth0: {network: office, ip: 10.3.0.1/24}}}
+"""
+
+
+def why(source: str, to: str) -> Why:
+    expectations = Expectations(load_text(SITE).require())
+    ends = f"{source}:eth0", f"{to}:eth0"
+    ping = [kind.name for kind in expectations.traffic].index("icmp")
+    verdict = expectations.verdicts(*ends)[ping]
+    return with_controllers(verdict, *(expectations.endpoints[end] for end in ends)).why
+
+
+def test_connected_bridges_share_their_border() -> None:
+    assert border_bridges(load_text(SITE).require()) == {"s1": "s1", "s2": "s1"}
+
+
+def test_an_endpoint_that_meets_no_managed_bridge_is_left_out() -> None:
+    assert "alone:eth0" not in Expectations(load_text(SITE).require()).endpoints
+
+
+def test_the_controller_may_drop_or_route_a_packet() -> None:
+    assert why("near", "server") is Why.UNDECIDED
+    assert why("server", "near") is Why.UNDECIDED
+    assert why("near", "far") is Why.UNDECIDED
+
+
+def test_the_managed_bridge_keeps_another_tenant_away() -> None:
+    assert why("far", "pc") is Why.TENANT
+    assert why("pc", "far") is Why.TENANT
+
+
+def test_the_file_may_expect_that_the_controller_isolates_an_endpoint() -> None:
+    topology = load_text(SITE + "expect: {reachable: [[near:eth0, far:eth0]]}").require()
+    assert not list(find_unmet_expectations(Expectations(topology)))
