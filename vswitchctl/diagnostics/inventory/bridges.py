@@ -47,6 +47,7 @@ def _read_counts(loop: LoopHandle, bridge: str, desired_groups: GroupTable) -> d
     fields: dict[str, int | str] = {}
     try:
         switch = loop.at(bridge)
+        switch.openflow.reach(bridge)  # A new bridge reports its datapath ID when its session begins.
         dpid = switch.openflow.datapath_id(bridge)
         fields["dpid"] = "" if dpid is None else f"{dpid:016x}"
         if switch.openflow.is_passive(bridge):
