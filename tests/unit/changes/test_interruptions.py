@@ -163,6 +163,33 @@ def test_merged_and_split_rules_cut_nothing(action: str, old: str, new: str, is_
     assert cuts.are_possible == denies_more
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "may_cut"),
+    [
+        ("allow,80,10.9.0.10/31", "allow,80,10.9.0.10 allow,80,10.9.0.11", False),
+        ("allow,80,0.0.0.0/0", "allow,80,0.0.0.0/1 allow,80,128.0.0.0/1", False),
+        ("allow,80,'::/0'", "allow,80,'::/1' allow,80,'8000::/1'", False),
+        ("allow,80,'::/0'", "allow,80,'::/1' allow,80,0.0.0.0/0", True),
+        ("allow,80,0.0.0.0/0", "allow,80,'::/0'", True),
+        ("deny,80,10.9.0.10 deny,80,10.9.0.11", "deny,80,10.9.0.10/31", False),
+        ("allow,80,10.9.0.10 allow,81,10.9.0.11", "allow,81,10.9.0.11 allow,80,10.9.0.10", False),
+        ("allow,80-81,10.9.0.10/31", "allow,80,10.9.0.10/31 allow,81,10.9.0.10", True),
+        ("allow,80,10.9.0.10/31", "allow,80,10.9.0.10 allow,80,10.9.0.12", True),
+        ("deny,80,10.9.0.10 deny,81,10.9.0.11", "deny,80-81,10.9.0.10/31", True),
+        ("allow,80,10.9.0.10 deny,80,10.9.0.10/31", "deny,80,10.9.0.10/31 allow,80,10.9.0.10", True),
+    ],
+)
+def test_rules_are_compared_by_their_peers_and_ports_together(old: str, new: str, may_cut: bool) -> None:
+    def with_rules(text: str) -> Stored:
+        rule = "    - {{direction: in, stateful: false, protocol: udp, action: {}, ports: {}, from: {}}}\n"
+        rules = "".join(rule.format(*one.split(",")) for one in text.split())
+        version = stored(SHOP.replace("  postgres:\n", f"  postgres:\n{rules}"))
+        return replace(version, zones=allocate_zones(version.topology, {}, ()))
+
+    cuts = HOOKS.cuts(HostChange(with_rules(old), with_rules(new), SimpleNamespace(host="hv1")))
+    assert cuts.are_possible == may_cut
+
+
 @pytest.mark.parametrize(("hosts", "is_paused"), [("hv1", False), ("hv1, hv2", True)])
 def test_a_renamed_router_pauses_its_nat_only_between_hosts(hosts: str, is_paused: bool) -> None:
     text = f"""

@@ -6,14 +6,16 @@ The compiled rules are compared, so a peer counts with its addresses, and names 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
+from ipaddress import IPV4LENGTH, IPV6LENGTH
 from operator import attrgetter
+from typing import NamedTuple
 
 from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.compiler.port_masks import PORT_COUNT
-from vswitchctl.features.acl.compile_rules import AclSets, remove_covered_terms
+from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
-from vswitchctl.model.switch import AclRule
+from vswitchctl.model.switch import AclRule, AddressTerm
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
@@ -21,6 +23,49 @@ from vswitchctl.topology.queries.number_holders import filtered_interfaces
 
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
 _KIND = attrgetter("allow", "stateful", "protocol", "icmp_type")
+
+# The peers of all families of `AddressTerm` share one space of numbers. IPv6 has the first block.
+_IPV6_BLOCK = 1 << IPV6LENGTH
+_OTHER_BLOCK = 1 << 64
+_EVERY_PEER = Ranges.of([(0, 2 * _IPV6_BLOCK)])
+
+
+class _Extent(NamedTuple):
+    """What a rule does to which packets."""
+
+    allow: bool
+    stateful: bool
+    protocol: int | None
+    icmp_type: int | None
+    peers: Ranges
+    ports: Ranges
+
+    @classmethod
+    def of(cls, rule: AclRule) -> _Extent:
+        peers = _EVERY_PEER if rule.peers is None else Ranges.of(map(_number_addresses, rule.peers))
+        # Each mask is a prefix, and an empty one matches all ports.
+        ports = Ranges.of((first, first + PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
+        return cls(rule.allow, rule.stateful, rule.protocol, rule.icmp_type, peers, ports)
+
+    def without(self, other: _Extent) -> Iterator[_Extent]:
+        """Yield the parts whose peers or ports the other rule lacks."""
+        common_peers = self.peers & other.peers
+        if not common_peers or not self.ports & other.ports:
+            yield self
+            return
+        if other_peers := self.peers - common_peers:
+            yield self._replace(peers=other_peers)
+        if other_ports := self.ports - other.ports:
+            yield self._replace(peers=common_peers, ports=other_ports)
+
+
+def _number_addresses(term: AddressTerm) -> tuple[int, int]:
+    """Return the first number of a term, whose mask is a prefix, and the number after its last."""
+    is_ipv6 = term.family == 6
+    first = term.value if is_ipv6 else _IPV6_BLOCK + term.family * _OTHER_BLOCK + term.value
+    lowest_masked_bit = term.mask & -term.mask
+    whole_family = _IPV6_BLOCK if is_ipv6 else 1 << IPV4LENGTH  # Only an IP address can have no mask.
+    return first, first + (lowest_masked_bit or whole_family)
 
 
 def find_tightened(rewiring: Rewiring) -> tuple[set[str], set[str]]:
@@ -38,9 +83,9 @@ def find_tightened(rewiring: Rewiring) -> tuple[set[str], set[str]]:
         old_rules = old_sets(old, {old_acls: 0})[0].rules if old_acls else ()
         new_rules = new_sets(new, {new_acls: 0})[0].rules
         for inbound in {rule.inbound for rule in new_rules}:
-            before = [rule for rule in old_rules if rule.inbound == inbound]
-            after = [rule for rule in new_rules if rule.inbound == inbound]
-            if not before or _allows_more(before, after) or _denies_more_replies(before, after):
+            before = [_Extent.of(rule) for rule in old_rules if rule.inbound == inbound]
+            after = [_Extent.of(rule) for rule in new_rules if rule.inbound == inbound]
+            if not before or _allows_more(before, after) or _denies_more_replies(set(before), after):
                 tightened.update(ends)
             if not before or _allows_more((rule for rule in before if not rule.stateful), after):
                 stateless.update(ends)
@@ -63,57 +108,38 @@ def _find_candidates(rewiring: Rewiring) -> dict[tuple[Acls, Acls], list[str]]:
     return group_by(find_tightened_zones(rewiring.old, rewiring.new, zones).values(), changes.__getitem__)
 
 
-def _allows_more(old: Iterable[AclRule], new: Sequence[AclRule]) -> bool:
+def _allows_more(old: Iterable[_Extent], new: Sequence[_Extent]) -> bool:
     """Check whether an old rule that allows lacks successors, or a new denial stands before those."""
-    denials = []
-    position = 0  # The last successor may also replace the next rule.
+    denials = set[_Extent]()
+    successors = set[_Extent]()
+    position = 0
     for rule in old:
         if not rule.allow:
-            denials.append(rule)
+            denials.add(rule)
             continue
-        missing = _list_ports(rule)
-        while position < len(new):
-            successor = new[position]
-            missing = _subtract(missing, rule, successor)
-            if not missing:
+        while rule not in successors and position < len(new):
+            if new[position].allow:
+                successors.add(new[position])
+            elif not _is_covered(new[position], denials):
                 break
-            if not successor.allow and not _is_covered(successor, reversed(denials)):
-                return True
             position += 1
-        if missing:
+        if not _is_covered(rule, successors):
             return True
     return False
 
 
-def _denies_more_replies(old: Sequence[AclRule], new: Sequence[AclRule]) -> bool:
+def _denies_more_replies(old: Set[_Extent], new: Iterable[_Extent]) -> bool:
     """Check for a new stateless denial, which also drops replies to the other direction."""
     denials = (rule for rule in new if not rule.allow and not rule.stateful)
     return not all(_is_covered(denial, old) for denial in denials)
 
 
-def _is_covered(rule: AclRule, others: Iterable[AclRule]) -> bool:
+def _is_covered(rule: _Extent, others: Set[_Extent]) -> bool:
     """Check whether other rules together do the same as a rule to all of its packets."""
-    missing = _list_ports(rule)
+    if rule in others:
+        return True
+    missing = [rule] if rule.peers else []
     for other in others:
-        missing = _subtract(missing, rule, other)
-        if not missing:
-            return True
-    return False
-
-
-def _subtract(ports: Ranges, rule: AclRule, other: AclRule) -> Ranges:
-    """Remove the ports at which another rule does the same as `rule` for all of its peers."""
-    if _KIND(other) != _KIND(rule) or not _has_all_peers(other, rule):
-        return ports
-    return ports - _list_ports(other)
-
-
-def _has_all_peers(wide: AclRule, narrow: AclRule) -> bool:
-    if wide.peers is None or narrow.peers is None:
-        return wide.peers is None
-    return tuple(remove_covered_terms(wide.peers + narrow.peers)) == wide.peers
-
-
-def _list_ports(rule: AclRule) -> Ranges:
-    """Return the ports that a rule matches. Each mask is a prefix, and an empty one matches all ports."""
-    return Ranges.of((first, first + PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
+        if _KIND(other) == _KIND(rule):
+            missing = [rest for part in missing for rest in part.without(other)]
+    return not missing
