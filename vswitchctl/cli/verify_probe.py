@@ -23,6 +23,7 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.verify import DifferenceView, ProbeView
+from vswitchctl.topology.queries.controllers import controlled_ends
 from vswitchctl.topology.queries.emulated_links import emulated_links, longest_delay
 from vswitchctl.topology.queries.traffic_classes import Traffic
 
@@ -103,6 +104,8 @@ def _explain_skipped_probes(
         notes.append(_not_probed(topology, remote))
     if external:
         notes.append("External namespaces belong to other programs, so they were at most pinged.")
+    if controlled_ends(topology):
+        notes.append("The endpoints on a controller's bridges were not probed. Test them with 'ping'.")
     if any(link.emulate and link.emulate.loss_share for link in emulated_links(topology)):
         notes.append("Some links emulate loss, so a packet can be missing by chance, even if it is repeated.")
     return tuple(notes)

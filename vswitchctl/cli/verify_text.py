@@ -88,7 +88,7 @@ def print_view(view: VerifyView, *, verbose: bool) -> None:
     for line in view.proof.unproven:
         print_text(f"not traced: {line}")
     _print_lines(
-        (f"warning: {fault.reason}. This fault does not block traffic between the tested endpoints.")
+        (f"warning: {fault.reason}. This fault blocks none of the traced packets.")
         for fault in view.other_faults
     )
     for address in view.unresolved:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.model.entity_id import Section, split_entity
 
@@ -50,18 +50,6 @@ class Verdict(NamedTuple):
     def by_rule(self, entry: Entry) -> Verdict:
         why = Why.REACHES if entry.allows else Why.RULE
         return self._replace(why=why, entity=Section.ACLS.id(entry.acl), rule=entry.number)
-
-
-_BEYOND_CONTROLLERS: Final = frozenset({Why.RULE, Why.NO_RULE, Why.ADDRESS, Why.TENANT, Why.NETWORK})
-"""The causes of a drop that hold even if a user's controller acts as a router."""
-
-
-def with_controllers(verdict: Verdict, source: Endpoint, to: Endpoint) -> Verdict:
-    """Leave a verdict undecided if the controller of an endpoint's bridge can change the packet's fate."""
-    bridge = source.station.controlled_bridge or to.station.controlled_bridge
-    if not bridge or verdict.why in _BEYOND_CONTROLLERS:
-        return verdict
-    return Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge))
 
 
 def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:

@@ -6,14 +6,9 @@ from collections.abc import Collection, Iterator, Sequence, Set
 from itertools import permutations
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import (
-    Verdict,
-    Why,
-    deciding_entity,
-    explain_verdict,
-    with_controllers,
-)
+from vswitchctl.diagnostics.verification.reasons import Verdict, Why, deciding_entity, explain_verdict
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.topology.queries.traffic_classes import Traffic, Way
@@ -173,8 +168,7 @@ def _build_cells(
             pair = next(expectations.pairs_of(source_class, target_class), None)
             if pair is None:
                 continue
-            source, to = (expectations.endpoints[end] for end in pair)
-            verdicts = [with_controllers(verdict, source, to) for verdict in expectations.verdicts(*pair)]
+            verdicts = list(known_verdicts(expectations, *pair))
             if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
                 continue
             decisions = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import Why, with_controllers
+from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.controllers import border_bridges
@@ -25,15 +26,19 @@ nodes:
   alone: {kind: namespace, tenant: red, bridge: s3, interfaces: {eth0: {network: island, ip: 10.2.0.1/24}}}
   server: {kind: namespace, tenant: red, bridge: br0, interfaces: {eth0: {network: lab, ip: 10.0.0.2/24}}}
   pc: {kind: namespace, tenant: blue, bridge: br0, interfaces: {eth0: {network: office, ip: 10.3.0.1/24}}}
+  web:
+    {kind: namespace, tenant: red, bridge: br0, interfaces: {eth0: {network: lab, ip: 10.0.0.3/24, acls: a}}}
+acls:
+  a:
+    - {direction: in, action: allow, protocol: tcp, ports: 80, from: 10.0.0.254}
+    - {direction: out, action: allow, protocol: tcp, ports: 80, to: 10.0.0.254}
 """
 
 
-def why(source: str, to: str) -> Why:
+def why(source: str, to: str, name: str = "icmp") -> Why:
     expectations = Expectations(load_text(SITE).require())
-    ends = f"{source}:eth0", f"{to}:eth0"
-    ping = [kind.name for kind in expectations.traffic].index("icmp")
-    verdict = expectations.verdicts(*ends)[ping]
-    return with_controllers(verdict, *(expectations.endpoints[end] for end in ends)).why
+    verdicts = list(known_verdicts(expectations, f"{source}:eth0", f"{to}:eth0"))
+    return verdicts[[kind.name for kind in expectations.traffic].index(name)].why
 
 
 def test_connected_bridges_share_their_border() -> None:
@@ -48,6 +53,13 @@ def test_the_controller_may_drop_or_route_a_packet() -> None:
     assert why("near", "server") is Why.UNDECIDED
     assert why("server", "near") is Why.UNDECIDED
     assert why("near", "far") is Why.UNDECIDED
+
+
+def test_the_controller_may_rewrite_a_packet_into_one_that_a_rule_allows() -> None:
+    for pair in (("near", "web"), ("web", "near")):
+        assert why(*pair, "tcp 80") is Why.UNDECIDED
+        assert why(*pair, "tcp other") is Why.UNDECIDED
+        assert why(*pair, "icmp") is Why.NO_RULE
 
 
 def test_the_managed_bridge_keeps_another_tenant_away() -> None:
