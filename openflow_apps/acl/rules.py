@@ -279,6 +279,8 @@ def _match_protocol(rule: AclRule, family: int) -> dict[Field | Bits, MatchValue
         match[f.ETH_TYPE] = FAMILIES[family]
     if rule.protocol is not None:
         match[f.IP_PROTO] = rule.protocol
+    if rule.excludes_fragments:
+        match[f.IP_FRAG] = 0
     return match | _match_icmp_type(rule)
 
 

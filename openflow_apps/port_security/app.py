@@ -15,6 +15,7 @@ from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
+from vswitchctl.pipeline.actions import load, move, resubmit
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var
@@ -38,11 +39,13 @@ from vswitchctl.pipeline.fields import (
     ICMPV6_RS,
     ICMPV6_TYPE,
     IN_PORT,
+    IP_FRAG,
     IP_PROTO,
     IPV4_DST,
     IPV4_SRC,
     IPV6_DST,
     IPV6_SRC,
+    METADATA,
     ND_SLL,
     ND_TARGET,
     ND_TLL,
@@ -52,6 +55,7 @@ from vswitchctl.pipeline.fields import (
     UDP_SRC,
     Field,
 )
+from vswitchctl.pipeline.registers import SCRATCH, Bits
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 from vswitchctl.runtime.memo import function_cache
 
@@ -66,6 +70,7 @@ DHCPV6_SERVER = 547
 
 
 # The flow priorities of port security, from highest to lowest.
+# - `UNREAD_FRAGMENT` reads the UDP ports of a first fragment.
 # - `EXEMPT` allows authorised DHCP servers and routers.
 # - `GUARDED` blocks rogue DHCP servers and routers.
 # - `CHECKED` allows valid ARP and ND messages.
@@ -76,6 +81,7 @@ DHCPV6_SERVER = 547
 # - `KNOWN` allows an endpoint's own source addresses.
 # - `NO_ADDRESS` lets an endpoint without an IP address obtain an address.
 # - `SPOOFED` drops all remaining IP packets.
+UNREAD_FRAGMENT = 140
 EXEMPT = 130
 GUARDED = 120
 CHECKED = 110
@@ -115,13 +121,35 @@ class _GuardedMessage(NamedTuple):
     priority_offset: int = 0
 
 
-# Match the source and destination ports separately, as a rogue DHCP server may change one.
-_DHCP = (
-    _GuardedMessage({**_UDP4, UDP_SRC: DHCP_SERVER}),
-    _GuardedMessage({**_UDP4, UDP_DST: DHCP_CLIENT}, priority_offset=1),
-    _GuardedMessage({**_UDP6, UDP_SRC: DHCPV6_SERVER}),
-    _GuardedMessage({**_UDP6, UDP_DST: DHCPV6_CLIENT}, priority_offset=1),
-)
+# A lookup sees the port 0 in every fragment, but an action can read the ports of the first one. See
+# rule_dpif_lookup_from_table in ofproto/ofproto-dpif.c.
+_FRAGMENT_SRC = Bits(METADATA, 0, 16, SCRATCH.name)
+_FRAGMENT_DST = Bits(METADATA, 16, 16, SCRATCH.name)
+_FRAGMENT_READ = Bits(METADATA, 32, 1, SCRATCH.name)
+_FIRST_FRAGMENT = (1, 3)
+_READ_PORTS = [
+    move(UDP_SRC, _FRAGMENT_SRC),
+    move(UDP_DST, _FRAGMENT_DST),
+    load(_FRAGMENT_READ, 1),
+    resubmit(PORT_SECURITY),
+]
+_FRAGMENT_READERS = [
+    Template(
+        PORT_SECURITY, UNREAD_FRAGMENT, {**udp, IP_FRAG: _FIRST_FRAGMENT, _FRAGMENT_READ: 0}, _READ_PORTS
+    )
+    for udp in (_UDP4, _UDP6)
+]
+
+
+def _dhcp_replies(udp: Match, server: int, client: int) -> Iterator[_GuardedMessage]:
+    """Match the source and destination ports separately, as a rogue DHCP server may change one."""
+    yield _GuardedMessage({**udp, UDP_SRC: server})
+    yield _GuardedMessage({**udp, UDP_DST: client}, priority_offset=1)
+    yield _GuardedMessage({**udp, _FRAGMENT_SRC: server}, priority_offset=2)
+    yield _GuardedMessage({**udp, _FRAGMENT_DST: client}, priority_offset=3)
+
+
+_DHCP = (*_dhcp_replies(_UDP4, DHCP_SERVER, DHCP_CLIENT), *_dhcp_replies(_UDP6, DHCPV6_SERVER, DHCPV6_CLIENT))
 _ROUTER = (
     _GuardedMessage({**_ICMPV6, ICMPV6_TYPE: ICMPV6_RA}),
     _GuardedMessage({**_ICMPV6, ICMPV6_TYPE: ICMPV6_REDIRECT}),
@@ -168,7 +196,7 @@ MAC address (RFC 4291 appendix A).
 Random addresses (RFC 7217) are allowed, because Windows, macOS and NetworkManager use them.
 """
 
-_SHARED = (*_GUARDS, _UNREADABLE, *_REFUSED)
+_SHARED = (*_FRAGMENT_READERS, *_GUARDS, _UNREADABLE, *_REFUSED)
 _SHARED_IP_CHECKS = (
     *_SPOOFED,
     *_NO_ADDRESS,

@@ -31,6 +31,7 @@ from vswitchctl.reachability.stations import (
 from vswitchctl.reachability.work import Work
 from vswitchctl.runtime.grouping import without_duplicates
 from vswitchctl.topology.queries.dns_names import closed_subnets
+from vswitchctl.topology.queries.fragments import is_blind_to_fragments
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_members
 
@@ -461,8 +462,10 @@ class Policy:
     def _entry(self, acl: str, number: int, rule: Rule) -> Entry:
         ports_or_type = rule.ports if rule.icmp_type is None else (rule.icmp_type,)
         matched = services(rule.protocol, ports_or_type)
-        if ports_or_type and not rule.stateful:
-            matched &= WHOLE  # Without conntrack, the switch sees no ports in a fragment.
+        if is_blind_to_fragments(rule):
+            matched &= WHOLE
+        elif not rule.stateful:
+            matched |= services(rule.protocol) - WHOLE
         allows = rule.action == "allow"
         bit = self._assign_bit(rule.peer, denies=not allows)
         bits = bit if allows else _with_link_local(bit)

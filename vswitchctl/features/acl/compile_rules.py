@@ -25,6 +25,7 @@ from vswitchctl.model.switch import (
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
 from vswitchctl.runtime.memo import Steady, same
+from vswitchctl.topology.queries.fragments import is_blind_to_fragments, lists_zero
 from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
 from vswitchctl.topology.queries.outside_peer import subnets_not_outside
 from vswitchctl.topology.queries.vm_references import peer_ends
@@ -239,6 +240,7 @@ def _compile_rule(
         conjunction=conjunction,
         reject=rule.action == "reject",
         log=rule.log is not None,
+        excludes_fragments=is_blind_to_fragments(rule) and lists_zero(rule),
     )
 
 

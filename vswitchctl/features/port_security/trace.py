@@ -29,6 +29,9 @@ _DHCP_SERVER = "may not act as a DHCP server without 'dhcp_server: true'"
 _ROUTER = "may not send router advertisements or redirects without 'router: true'"
 _DROP_REASONS = {
     **dict.fromkeys(("tp_src=67", "tp_dst=68", "tp_src=547", "tp_dst=546"), _DHCP_SERVER),
+    # The register has the source port and the destination port of a fragment.
+    **{f"metadata={port:#x}/0xffff": _DHCP_SERVER for port in (67, 547)},
+    **{f"metadata={port:#x}0000/0xffff0000": _DHCP_SERVER for port in (68, 546)},
     **dict.fromkeys(("icmp_type=134", "icmp_type=137"), _ROUTER),
     "dl_dst=01:80:c2:00:00:00": "may not send spanning tree BPDUs",
     "nd_target=::": "may not send a neighbour solicitation without a target address",
