@@ -21,10 +21,14 @@ acls:
     - {direction: in, action: allow, stateful: false, protocol: icmp, icmp_type: 0}
   all:
     - {direction: in, action: allow, stateful: false, protocol: udp, ports: [0-1023, 1024-65535]}
+  none:
+    - {direction: in, action: deny, stateful: false, protocol: udp, ports: 0-65535}
+    - {direction: in, action: allow}
 nodes:
   fr-br: {kind: bridge}
 """
-SETTINGS = {"guest": "", "client": "", "server": "dhcp_server: true", "low": "acls: low", "all": "acls: all"}
+SETTINGS = {"guest": "", "client": "", "server": "dhcp_server: true"}
+SETTINGS |= {name: f"acls: {name}" for name in ("low", "all", "none")}
 LARGE = b"x" * 2900
 VERSIONS = pytest.mark.parametrize("version", [4, 6], ids=["IPv4", "IPv6"])
 
@@ -72,6 +76,12 @@ def test_a_range_from_port_0_admits_no_fragments_for_other_ports(version):
 
 def test_a_rule_for_all_ports_admits_fragments():
     assert arrives(("guest", 4000), ("all", 5000), 4)
+
+
+@VERSIONS
+def test_a_denial_from_port_0_drops_fragments(version):
+    assert pings("fr-guest", address("none", version), "-s", "2900")
+    assert not arrives(("guest", 4000), ("none", 5000), version)
 
 
 def test_a_rule_for_ping_replies_admits_no_fragmented_request():

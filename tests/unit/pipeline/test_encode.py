@@ -233,6 +233,7 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             # A mirrored copy leaves through table output, but in the sensor's network.
             **dict.fromkeys(("mirror_from", "mirror_reply", "mirror_once"), "output"),
             "gateway": "gateway",  # An ARP packet is looked up again after its sender is learned.
+            "port_security": "port_security",  # A fragment is looked up again after its ports are read.
             "unknown_storm": "flood",
             "notices": "notices",  # A request is looked up again after it has been disarmed.
             # A frame is looked up again after it has been marked for the first of several equal paths.

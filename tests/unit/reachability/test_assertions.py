@@ -129,8 +129,8 @@ WAYS_ROUND = {
             (
                 RULE,
                 RULE.replace("5432", "5432, stateful: false")
-                + "    - {direction: in, action: deny, protocol: udp, ports: 0-65535, stateful: false}\n"
-                "    - {direction: in, action: allow, protocol: udp}\n",
+                + "    - {direction: in, action: deny, protocol: udp, ports: 1-65535, stateful: false}\n"
+                "    - {direction: in, action: allow, protocol: udp, ports: 1-65535}\n",
             )
         ],
         "with fragmented UDP",
