@@ -69,6 +69,7 @@ KNOWN = {
     "from": ["web1:eth0"],
     "source": ["client:eth0"],
     "to": ["client:eth0"],
+    "name": ["default"],
 }
 
 WEB1 = EXAMPLES["NodeDocument"] | {"links": [{"ends": ["web1:eth0", "br-web"]}]}
