@@ -42,7 +42,7 @@ def has_vm_ports(lab: Lab, count: int) -> bool:
     events = Counter(
         event["kind"]
         for event in lab.api(HOST, "/events:latest?kind=port&limit=200")
-        if "VM" in event["message"]
+        if "domain" in event["fields"]
     )
     return events["port.plugged"] - events["port.gone"] == count
 
