@@ -117,6 +117,12 @@ FRAGMENTS: Final = Limit(
     "1,280 in IPv6, and forwards at most 32 fragments through NAT",
     "use the kernel datapath",
 )
+# A later IPv6 fragment has the protocol 44, so it misses the rule (parse_ipv6_ext_hdrs in lib/flow.c).
+STATELESS_FRAGMENTS: Final = Limit(
+    _USERSPACE,
+    "drops fragmented IPv6 packets that a stateless rule allows by their protocol",
+    "make the rule stateful",
+)
 # tests/dataplane/test_mechanisms.py demonstrates this limit.
 QUEUES: Final = Limit(
     _USERSPACE,
@@ -141,6 +147,7 @@ LIMITS: Final = (
     EXTENDED_FTP,
     RECIRCULATIONS,
     FRAGMENTS,
+    STATELESS_FRAGMENTS,
     QUEUES,
     ENCRYPTION,
 )
