@@ -47,10 +47,12 @@ def _read_counts(loop: LoopHandle, bridge: str, desired_groups: GroupTable) -> d
     fields: dict[str, int | str] = {}
     try:
         switch = loop.at(bridge)
-        switch.openflow.reach(bridge)  # A new bridge reports its datapath ID when its session begins.
+        is_passive = switch.openflow.is_passive(bridge)
+        if is_passive:
+            switch.openflow.reach(bridge)  # A new bridge reports its ID when its session begins.
         dpid = switch.openflow.datapath_id(bridge)
         fields["dpid"] = "" if dpid is None else f"{dpid:016x}"
-        if switch.openflow.is_passive(bridge):
+        if is_passive:
             fields["flows"] = sum(switch.openflow.counters(bridge, ()).flows.values())
             fields["foreign_groups"] = 0
             return fields
