@@ -140,6 +140,11 @@ def test_stateless_rules_cause_a_warning_only_if_they_allow_less(old: str, new: 
     assert any("db1:eth0" in entry.endpoints for entry in cuts.interruptions) == (loss == "unknown")
 
 
+def with_postgres_rules(rules: str) -> Stored:
+    version = stored(SHOP.replace("  postgres:\n", f"  postgres:\n{rules}"))
+    return replace(version, zones=allocate_zones(version.topology, {}, ()))
+
+
 @pytest.mark.parametrize("action", ["allow", "deny"])
 @pytest.mark.parametrize(
     ("old", "new", "is_same"),
@@ -155,8 +160,7 @@ def test_merged_and_split_rules_cut_nothing(action: str, old: str, new: str, is_
     def with_rules(ports: str) -> Stored:
         keys = f"direction: in, action: {action}, stateful: false, protocol: udp"
         rules = "".join(f"    - {{{keys}, ports: {one}}}\n" for one in ports.split())
-        version = stored(SHOP.replace("  postgres:\n", f"  postgres:\n{rules}"))
-        return replace(version, zones=allocate_zones(version.topology, {}, ()))
+        return with_postgres_rules(rules)
 
     cuts = HOOKS.cuts(HostChange(with_rules(old), with_rules(new), SimpleNamespace(host="hv1")))
     denies_more = not is_same and (action == "deny") == ("-" in new)
@@ -183,8 +187,7 @@ def test_rules_are_compared_by_their_peers_and_ports_together(old: str, new: str
     def with_rules(text: str) -> Stored:
         rule = "    - {{direction: in, stateful: false, protocol: udp, action: {}, ports: {}, from: {}}}\n"
         rules = "".join(rule.format(*one.split(",")) for one in text.split())
-        version = stored(SHOP.replace("  postgres:\n", f"  postgres:\n{rules}"))
-        return replace(version, zones=allocate_zones(version.topology, {}, ()))
+        return with_postgres_rules(rules)
 
     cuts = HOOKS.cuts(HostChange(with_rules(old), with_rules(new), SimpleNamespace(host="hv1")))
     assert cuts.are_possible == may_cut

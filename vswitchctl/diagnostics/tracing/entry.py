@@ -130,7 +130,7 @@ def refuse_controlled(sender: Sender) -> None:
 
 
 def enter_managed_bridge(names: HostNames, sender: Sender) -> Sender:
-    """Let the packets of a sender on a controller's bridge begin where they enter a managed bridge.
+    """Move a sender on a controller's bridge to the port by which its packets enter a managed bridge.
 
     `via` is then the controller's bridge at the other end of that link. Other senders stay as they are.
     """

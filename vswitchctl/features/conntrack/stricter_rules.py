@@ -31,7 +31,7 @@ _EVERY_PEER = Ranges.of([(0, 2 * _IPV6_BLOCK)])
 
 
 class _Extent(NamedTuple):
-    """What a rule does to which packets."""
+    """The action of a rule, and the packets that it matches."""
 
     allow: bool
     stateful: bool
