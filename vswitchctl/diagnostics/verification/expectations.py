@@ -230,6 +230,7 @@ def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
     matches = matches or [end for end, endpoint in ends.items() if endpoint.network == text]
     matches = matches or [end for end, endpoint in ends.items() if endpoint.tenant == text]
     if not matches:
+        _refuse_left_out(implied, text)
         names: set[str] = set()
         for end, endpoint in ends.items():
             names.update((end, endpoint.node, endpoint.network, endpoint.tenant))
@@ -242,3 +243,17 @@ def select_endpoints(implied: Expectations, text: str | None) -> list[str]:
             or "to list the endpoints and their links, run: vswitchctl show links",
         )
     return matches
+
+
+def _refuse_left_out(implied: Expectations, text: str) -> None:
+    """Raise NotFound if a name means only interfaces whose packets meet no flow of vswitchctl."""
+    for station in implied.site.stations:
+        if not station.bypasses and not station.controlled_bridge:
+            continue
+        network = station.port.network
+        if text in (station.name, station.node, network, implied.topology.networks[network].tenant):
+            raise NotFound(
+                f"there is nothing to check for '{text}', because no packet of {station.name} passes a "
+                "bridge whose flows vswitchctl manages",
+                "test it with real packets instead",
+            )

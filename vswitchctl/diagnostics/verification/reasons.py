@@ -47,6 +47,10 @@ class Verdict(NamedTuple):
     at_source: bool = False
     is_relayed: bool = False
 
+    @property
+    def is_left_to_controller(self) -> bool:
+        return self.why is Why.UNDECIDED and bool(self.entity)
+
     def by_rule(self, entry: Entry) -> Verdict:
         why = Why.REACHES if entry.allows else Why.RULE
         return self._replace(why=why, entity=Section.ACLS.id(entry.acl), rule=entry.number)
@@ -87,6 +91,6 @@ def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
         Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
         Why.CUT: "no links connect the two endpoints",
         Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
-        Why.UNDECIDED: by_controller if verdict.entity else by_outside,
+        Why.UNDECIDED: by_controller if verdict.is_left_to_controller else by_outside,
     }
     return sentences[verdict.why]

@@ -39,7 +39,7 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
     a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Traffic
-    through NAT is not checked, and neither are the endpoints on the bridge of a user's controller.
+    through NAT is not checked, and traffic that a user's controller decides violates nothing.
     """
     expect = expectations.topology.expect
     if expect is None or not expect.checks_groups:
@@ -49,13 +49,12 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
     for a, b in expectations.pairs():
         source = expectations.endpoints[a]
         to = expectations.endpoints[b]
-        if source.station.controlled_bridge or to.station.controlled_bridge:
-            continue
         if expectations.site.ways.leaves_into(source.network, to.network):
             continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
         classes = expectations.class_of[a], expectations.class_of[b]
         if classes not in examples_by_classes:
-            examples_by_classes[classes] = _find_examples(expectations, expectations.verdicts(a, b))
+            verdicts = list(known_verdicts(expectations, a, b))
+            examples_by_classes[classes] = _find_examples(expectations, verdicts)
         examples = examples_by_classes[classes]
         should_reach = (a, b) in expected_pairs
         counterexample = examples.blocked if should_reach else examples.allowed
@@ -89,7 +88,7 @@ def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int 
         # Ignore non-IP traffic, which has the version 0, if IPv4 or IPv6 can be tested.
         indexes_by_version.pop(0, None)
     for indexes in indexes_by_version.values():
-        if not any(verdicts[index].reaches for index in indexes):
+        if not any(verdicts[index].reaches or verdicts[index].is_left_to_controller for index in indexes):
             return indexes[0]
     return None
 

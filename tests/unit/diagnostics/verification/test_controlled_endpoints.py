@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
-from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
+from vswitchctl.errors import NotFound
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.controllers import border_bridges
 
@@ -41,12 +44,23 @@ def why(source: str, to: str, name: str = "icmp") -> Why:
     return verdicts[[kind.name for kind in expectations.traffic].index(name)].why
 
 
+def unmet_pairs(text: str) -> list[tuple[str, str]]:
+    expectations = Expectations(load_text(text).require())
+    return [(unmet.source, unmet.to) for unmet in find_unmet_expectations(expectations)]
+
+
 def test_connected_bridges_share_their_border() -> None:
     assert border_bridges(load_text(SITE).require()) == {"s1": "s1", "s2": "s1"}
 
 
 def test_an_endpoint_that_meets_no_managed_bridge_is_left_out() -> None:
     assert "alone:eth0" not in Expectations(load_text(SITE).require()).endpoints
+
+
+@pytest.mark.parametrize("name", ["alone", "alone:eth0", "island"])
+def test_selecting_such_an_endpoint_says_why_it_is_left_out(name: str) -> None:
+    with pytest.raises(NotFound, match="no packet of alone:eth0 passes a bridge whose flows"):
+        select_endpoints(Expectations(load_text(SITE).require()), name)
 
 
 def test_the_controller_may_drop_or_route_a_packet() -> None:
@@ -68,5 +82,11 @@ def test_the_managed_bridge_keeps_another_tenant_away() -> None:
 
 
 def test_the_file_may_expect_that_the_controller_isolates_an_endpoint() -> None:
-    topology = load_text(SITE + "expect: {reachable: [[near:eth0, far:eth0]]}").require()
-    assert not list(find_unmet_expectations(Expectations(topology)))
+    assert not unmet_pairs(SITE + "expect: {reachable: [[near:eth0, far:eth0]]}")
+
+
+def test_the_file_cannot_expect_the_controller_to_pass_what_a_managed_bridge_blocks() -> None:
+    expect = "expect: {reachable: [[near:eth0, web:eth0]]}"
+    assert not unmet_pairs(SITE + expect)
+    closed = SITE.replace("direction: in, action: allow", "direction: in, action: deny")
+    assert unmet_pairs(closed + expect) == [("near:eth0", "web:eth0")]
