@@ -78,6 +78,7 @@ DHCPV6_SERVER = 547
 # - `SELF_ASSIGNED` allows neighbour advertisements for self-assigned link-local addresses.
 # - `REFUSED` drops all remaining ARP and ND messages.
 # - `BPDU` drops spanning tree frames.
+# - `CUT_HEADERS` drops IPv6 packets whose protocol cannot be read.
 # - `KNOWN` allows an endpoint's own source addresses.
 # - `NO_ADDRESS` lets an endpoint without an IP address obtain an address.
 # - `SPOOFED` drops all remaining IP packets.
@@ -89,6 +90,7 @@ RESERVED = 108
 SELF_ASSIGNED = 107
 REFUSED = 105
 BPDU = 104
+CUT_HEADERS = 103
 KNOWN = 100
 NO_ADDRESS = 90
 SPOOFED = 50
@@ -158,6 +160,9 @@ _GUARDS = [Template(PORT_SECURITY, GUARDED + offset, match) for match, offset in
 # Drop neighbour solicitations with malformed options.
 # Open vSwitch sets nd_target and nd_sll to zero if it cannot parse the options of a solicitation.
 _UNREADABLE = Template(PORT_SECURITY, GUARDED, {**_NS, ND_TARGET: 0})
+# Drop a first fragment whose IPv6 extension headers continue in the next one and hide its ports (RFC 7112).
+# Open vSwitch sees neither a protocol nor a fragment in it (miniflow_extract in lib/flow.c).
+_CUT_HEADERS = Template(PORT_SECURITY, CUT_HEADERS, {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: 0})
 _REFUSED = [
     Template(PORT_SECURITY, REFUSED, match)
     for match in ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS}, {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA})
@@ -196,7 +201,7 @@ MAC address (RFC 4291 appendix A).
 Random addresses (RFC 7217) are allowed, because Windows, macOS and NetworkManager use them.
 """
 
-_SHARED = (*_FRAGMENT_READERS, *_GUARDS, _UNREADABLE, *_REFUSED)
+_SHARED = (*_FRAGMENT_READERS, *_GUARDS, _UNREADABLE, _CUT_HEADERS, *_REFUSED)
 _SHARED_IP_CHECKS = (
     *_SPOOFED,
     *_NO_ADDRESS,

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import socket
+import struct
 
 import pytest
 
-from tests.support.traffic.frames import socket_in
+from tests.support.traffic.frames import ipv6, packet_socket, socket_in, udp, udp6
 from tests.support.traffic.pings import pings, until_addressed
 
 pytestmark = pytest.mark.both_datapaths
@@ -21,14 +22,16 @@ acls:
     - {direction: in, action: allow, stateful: false, protocol: icmp, icmp_type: 0}
   all:
     - {direction: in, action: allow, stateful: false, protocol: udp, ports: [0-1023, 1024-65535]}
+  ssh:
+    - {direction: in, action: allow, protocol: tcp, ports: 22}
   none:
     - {direction: in, action: deny, stateful: false, protocol: udp, ports: 0-65535}
     - {direction: in, action: allow}
 nodes:
   fr-br: {kind: bridge}
 """
-SETTINGS = {"guest": "", "client": "", "server": "dhcp_server: true"}
-SETTINGS |= {name: f"acls: {name}" for name in ("low", "all", "none")}
+SETTINGS = {"guest": "", "client": "", "server": "dhcp_server: true", "open": "port_security: false"}
+SETTINGS |= {name: f"acls: {name}" for name in ("low", "all", "none", "ssh")}
 LARGE = b"x" * 2900
 VERSIONS = pytest.mark.parametrize("version", [4, 6], ids=["IPv4", "IPv6"])
 
@@ -96,3 +99,42 @@ def test_only_a_dhcp_server_may_send_its_replies_in_fragments(version, server, c
     for ports in ((server, 4000), (4000, client)):
         assert arrives(("server", ports[0]), ("client", ports[1]), version)
         assert not arrives(("guest", ports[0]), ("client", ports[1]), version)
+
+
+def mac(name: str) -> str:
+    with packet_socket(f"fr-{name}", "eth0") as device:
+        return device.getsockname()[4].hex(":")
+
+
+def hidden_reply_arrives(source: str, to: str) -> bool:
+    """Send a DHCPv6 reply whose first fragment ends between two headers of destination options."""
+    data = b"x" * 200
+    ends = mac(source), mac(to), address(source, 6), address(to, 6)
+    datagram = udp6(*ends, udp(547, 546, data))[14 + 40 :]
+    padding = bytes([0, 1, 4, 0, 0, 0, 0])  # RFC 8200 section 4.2
+    first = 1, bytes([socket.IPPROTO_DSTOPTS]) + padding  # The lowest bit announces more fragments.
+    last = 8, bytes([socket.IPPROTO_UDP]) + padding + datagram
+    with (
+        packet_socket(f"fr-{source}", "eth0") as device,
+        socket_in(f"fr-{to}", socket.AF_INET6, socket.SOCK_DGRAM) as receiver,
+    ):
+        receiver.bind(("", 546))
+        receiver.settimeout(0.5)
+        for number in range(4):
+            for offset, part in (last, first):
+                header = struct.pack("!BBHI", socket.IPPROTO_DSTOPTS, 0, offset, number)
+                device.send(ipv6(*ends, socket.IPPROTO_FRAGMENT, header + part))
+            with contextlib.suppress(TimeoutError):
+                return receiver.recv(4000) == data
+    return False
+
+
+@pytest.mark.userspace_only  # The kernel datapath cannot tell such a first fragment from a later one.
+def test_port_security_drops_a_reply_behind_extension_headers():
+    assert hidden_reply_arrives("open", "client")
+    assert not hidden_reply_arrives("guest", "client")
+
+
+def test_an_inbound_acl_drops_a_reply_behind_extension_headers():
+    assert hidden_reply_arrives("open", "client")
+    assert not hidden_reply_arrives("guest", "ssh")

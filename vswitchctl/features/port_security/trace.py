@@ -33,6 +33,7 @@ _DROP_REASONS = {
     **{f"metadata={port:#x}/0xffff": _DHCP_SERVER for port in (67, 547)},
     **{f"metadata={port:#x}0000/0xffff0000": _DHCP_SERVER for port in (68, 546)},
     **dict.fromkeys(("icmp_type=134", "icmp_type=137"), _ROUTER),
+    "nw_proto=0": "may not send an IPv6 packet that hides its protocol",
     "dl_dst=01:80:c2:00:00:00": "may not send spanning tree BPDUs",
     "nd_target=::": "may not send a neighbour solicitation without a target address",
 }
