@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
 from vswitchctl.model.concerns import concerning
+from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.topology import Bridge, Network, PortGroup, Router, RouterRoute
@@ -376,7 +377,9 @@ def _check_next_hop_location(
     if owner is not None or (virtual_ip_users and route.mac is None):
         ends = virtual_ip_users if owner is None else (owner, *virtual_ip_users)
         for end in dict.fromkeys(ends):
-            yield from _check_next_hop_port_security(subject, route, end, path)
+            bridge = subject.wires.attached.get(network, {}).get(end, "")
+            if not only_network(subject.topology.nodes.get(bridge)):  # Port security needs flows.
+                yield from _check_next_hop_port_security(subject, route, end, path)
         return
     uplinks = subject.uplinks.get(network, ())
     lans = subject.wires.lans.get(network, {})
