@@ -193,6 +193,34 @@ def test_rules_are_compared_by_their_peers_and_ports_together(old: str, new: str
     assert cuts.are_possible == may_cut
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "may_cut"),
+    [
+        ("allow,tcp,5000", "allow,any,[]", False),
+        ("allow,tcp,5000 allow,any,[]", "allow,any,[]", False),
+        ("allow,any,[]", "allow,tcp,[] allow,udp,[]", True),
+        ("allow,tcp,5000", "deny,udp,23 allow,tcp,5000", False),
+        ("allow,tcp,5000 deny,tcp,23", "deny,tcp,23 allow,tcp,5000", False),
+        ("allow,tcp,5000 deny,tcp,[]", "deny,tcp,[] allow,tcp,5000", True),
+        ("deny,tcp,23 allow,tcp,23", "deny,tcp,23", False),
+        ("allow,tcp,23 deny,tcp,23", "deny,tcp,23", True),
+        ("allow,tcp,80 allow,udp,53", "allow,udp,53 allow,tcp,80-81 deny,any,[]", False),
+        # Only a rule with all ports admits fragments, and a denial of the port 0 drops them all.
+        ("allow,udp,[]", "allow,udp,0-65535", False),
+        ("allow,udp,[]", "allow,udp,0-1023 allow,udp,1024-65535", True),
+        ("allow,udp,0-1023 allow,udp,1024-65535", "allow,udp,[]", False),
+    ],
+)
+def test_stateless_rules_are_compared_across_protocols(old: str, new: str, may_cut: bool) -> None:
+    def with_rules(text: str) -> Stored:
+        rule = "    - {{direction: in, stateful: false, action: {}, protocol: {}, ports: {}}}\n"
+        rules = "".join(rule.format(*one.split(",")) for one in text.split())
+        return with_postgres_rules(rules.replace(", ports: []", ""))
+
+    cuts = HOOKS.cuts(HostChange(with_rules(old), with_rules(new), SimpleNamespace(host="hv1")))
+    assert any("db1:eth0" in entry.endpoints for entry in cuts.interruptions) == may_cut
+
+
 @pytest.mark.parametrize(("hosts", "is_paused"), [("hv1", False), ("hv1, hv2", True)])
 def test_a_renamed_router_pauses_its_nat_only_between_hosts(hosts: str, is_paused: bool) -> None:
     text = f"""

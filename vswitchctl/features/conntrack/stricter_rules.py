@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from ipaddress import IPV4LENGTH, IPV6LENGTH
+from itertools import chain
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -16,13 +17,13 @@ from vswitchctl.compiler.port_masks import PORT_COUNT
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
 from vswitchctl.model.switch import AclRule, AddressTerm
-from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.ranges import NOTHING, Ranges
+from vswitchctl.reachability.services import OF_VERSION, WHOLE, services
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
-_KIND = attrgetter("allow", "stateful", "protocol", "icmp_type")
 
 # The peers of all families of `AddressTerm` share one space of numbers. IPv6 has the first block.
 _IPV6_BLOCK = 1 << IPV6LENGTH
@@ -35,28 +36,39 @@ class _Extent(NamedTuple):
 
     allow: bool
     stateful: bool
-    protocol: int | None
-    icmp_type: int | None
     peers: Ranges
-    ports: Ranges
+    services: Ranges
 
     @classmethod
     def of(cls, rule: AclRule) -> _Extent:
         peers = _EVERY_PEER if rule.peers is None else Ranges.of(map(_number_addresses, rule.peers))
-        # Each mask is a prefix, and an empty one matches all ports.
-        ports = Ranges.of((first, first + PORT_COUNT - mask) for first, mask in rule.ports or [(0, 0)])
-        return cls(rule.allow, rule.stateful, rule.protocol, rule.icmp_type, peers, ports)
+        return cls(rule.allow, rule.stateful, peers, _number_services(rule))
 
     def without(self, other: _Extent) -> Iterator[_Extent]:
-        """Yield the parts whose peers or ports the other rule lacks."""
+        """Yield the parts whose peers or services the other rule lacks."""
         common_peers = self.peers & other.peers
-        if not common_peers or not self.ports & other.ports:
+        if not common_peers or not self.services & other.services:
             yield self
             return
         if other_peers := self.peers - common_peers:
             yield self._replace(peers=other_peers)
-        if other_ports := self.ports - other.ports:
-            yield self._replace(peers=common_peers, ports=other_ports)
+        if other_services := self.services - other.services:
+            yield self._replace(peers=common_peers, services=other_services)
+
+
+def _number_services(rule: AclRule) -> Ranges:
+    protocol = "any" if rule.protocol is None else rule.protocol
+    # Each mask is a prefix.
+    ports = [f"{first}-{first + PORT_COUNT - mask - 1}" for first, mask in rule.ports or ()]
+    ports_or_type = ports if rule.icmp_type is None else [str(rule.icmp_type)]
+    versions = Ranges.union(OF_VERSION[family] for family in rule.families)
+    matched = services(protocol, ports_or_type) & versions
+    if rule.stateful:
+        return matched
+    # A stateless rule sees the port or type 0 in every fragment.
+    sees_fragments = not rule.excludes_fragments and matched & services(protocol, [0])
+    fragments = (services(protocol) & versions) - WHOLE if sees_fragments else NOTHING
+    return (matched & WHOLE) | fragments
 
 
 def _number_addresses(term: AddressTerm) -> tuple[int, int]:
@@ -110,22 +122,36 @@ def _find_candidates(rewiring: Rewiring) -> dict[tuple[Acls, Acls], list[str]]:
 
 def _allows_more(old: Iterable[_Extent], new: Sequence[_Extent]) -> bool:
     """Check whether an old rule that allows lacks successors, or a new denial stands before those."""
+    positions: dict[_Extent, int] = {}
+    for position, rule in enumerate(new):
+        positions.setdefault(rule, position)
     denials = set[_Extent]()
-    successors = set[_Extent]()
-    position = 0
+    other_denials = dict.fromkeys(rule for rule in positions if not rule.allow)  # These keep their order.
     for rule in old:
         if not rule.allow:
             denials.add(rule)
+            other_denials.pop(rule, None)
             continue
-        while rule not in successors and position < len(new):
-            if new[position].allow:
-                successors.add(new[position])
-            elif not _is_covered(new[position], denials):
-                break
-            position += 1
-        if not _is_covered(rule, successors):
+        end = positions.get(rule, len(new))
+        for denial in other_denials:
+            if positions[denial] < end and not _takes_from(denial, rule, denials):
+                continue
+            end = min(end, positions[denial])
+            break
+        if end != positions.get(rule) and _lacks_successors(rule, new[:end], denials):
             return True
     return False
+
+
+def _takes_from(denial: _Extent, rule: _Extent, former_denials: Set[_Extent]) -> bool:
+    """Check whether a denial may drop packets of a rule. One packet can match peers of several families."""
+    return bool(denial.services & rule.services) and not _is_covered(denial, former_denials)
+
+
+def _lacks_successors(rule: _Extent, new: Iterable[_Extent], former_denials: Set[_Extent]) -> bool:
+    """Check whether no new rule allows some packets that reached an old rule."""
+    successors = (other for other in new if other.allow and other.stateful == rule.stateful)
+    return _exceeds(rule, chain(successors, former_denials))
 
 
 def _denies_more_replies(old: Set[_Extent], new: Iterable[_Extent]) -> bool:
@@ -134,12 +160,15 @@ def _denies_more_replies(old: Set[_Extent], new: Iterable[_Extent]) -> bool:
     return not all(_is_covered(denial, old) for denial in denials)
 
 
-def _is_covered(rule: _Extent, others: Set[_Extent]) -> bool:
-    """Check whether other rules together do the same as a rule to all of its packets."""
-    if rule in others:
-        return True
+def _is_covered(denial: _Extent, others: Set[_Extent]) -> bool:
+    """Check whether other rules together deny all packets of a denial in the same way."""
+    alike = (other for other in others if not other.allow and other.stateful == denial.stateful)
+    return denial in others or not _exceeds(denial, alike)
+
+
+def _exceeds(rule: _Extent, others: Iterable[_Extent]) -> bool:
+    """Check whether a rule matches a packet that none of the others matches."""
     missing = [rule] if rule.peers else []
     for other in others:
-        if _KIND(other) == _KIND(rule):
-            missing = [rest for part in missing for rest in part.without(other)]
-    return not missing
+        missing = [rest for part in missing for rest in part.without(other)]
+    return bool(missing)
