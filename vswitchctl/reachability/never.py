@@ -38,7 +38,7 @@ from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
-from vswitchctl.topology.queries.forwarding_endpoints import find_forwarder
+from vswitchctl.topology.queries.forwarding_endpoints import find_controller, find_forwarder
 
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"
@@ -68,12 +68,15 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
 
 
 def _holding(site: Site, senders: Sequence[Party], receivers: Sequence[Party]) -> Outcome:
-    """Return the outcome if no switch passes the traffic, and name an endpoint that might."""
-    sources = (party.port.network for party in senders)
-    forwarder = find_forwarder(site.topology, sources, (party.port.network for party in receivers))
-    if forwarder:
-        return Outcome("holds", assumption=f"{forwarder} and other endpoints do not forward it")
-    return HOLDS
+    """Return the outcome if no switch passes the traffic, and name a controller or an endpoint that might."""
+    sources = {party.port.network for party in senders}
+    targets = {party.port.network for party in receivers}
+    assumptions = []
+    if bridge := find_controller(site.topology, sources, targets):
+        assumptions.append(f"the controller of bridge {bridge} does not redirect or rewrite it")
+    if forwarder := find_forwarder(site.topology, sources, targets):
+        assumptions.append(f"{forwarder} and other endpoints do not forward it")
+    return Outcome("holds", assumption=", and that ".join(assumptions)) if assumptions else HOLDS
 
 
 def _ip_versions(parties: Sequence[Party]) -> set[int]:

@@ -8,9 +8,9 @@ from typing import Final
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why
 from vswitchctl.model.entity_id import Section
-from vswitchctl.reachability.passages import passages
-from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.ranges import NOTHING
 from vswitchctl.reachability.services import services
+from vswitchctl.topology.queries.forwarding_endpoints import find_controller
 
 _BY_MANAGED_BRIDGES: Final = frozenset({Why.RULE, Why.NO_RULE, Why.TENANT, Why.NETWORK})
 
@@ -18,8 +18,8 @@ _BY_MANAGED_BRIDGES: Final = frozenset({Why.RULE, Why.NO_RULE, Why.TENANT, Why.N
 def known_verdicts(expectations: Expectations, source: str, to: str) -> Iterator[Verdict]:
     """Yield the verdict on each kind of traffic, as far as it holds with every controller.
 
-    An app can route a packet, and can rewrite its addresses and ports. A kind of traffic is therefore
-    blocked only if the managed bridges pass no packet of its protocol between the two endpoints.
+    An app can rewrite a packet and move it between its bridges. If it can reach both networks, a kind of
+    traffic is therefore blocked only if an endpoint's rules pass no packet of its protocol.
     """
     verdicts = expectations.verdicts(source, to)
     sender = expectations.endpoints[source]
@@ -28,10 +28,15 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Iterator
     if not bridge:
         yield from verdicts
         return
-    ways = expectations.pair(source, to).ways
-    open_ways = (passage.way for way in ways for passage in passages(sender.party, receiver.party, way))
-    passing = Ranges.union(way.services for way in open_ways)
+    is_near = find_controller(expectations.topology, [sender.network], [receiver.network])
+    passing = NOTHING
+    if is_near or expectations.pair(source, to).ways:
+        passing = sender.party.outbound.possible & receiver.party.inbound.possible
+    has_rules = sender.party.outbound.entries or receiver.party.inbound.entries
     for kind, verdict in zip(expectations.traffic, verdicts, strict=True):
-        may_pass = kind.version and passing & services(kind.protocol, version=kind.version)
+        if kind.version:
+            may_pass = bool(passing & services(kind.protocol, version=kind.version))
+        else:  # An ACL passes only IP and ARP.
+            may_pass = bool(passing) and not has_rules
         is_blocked = verdict.why is Why.ADDRESS or (verdict.why in _BY_MANAGED_BRIDGES and not may_pass)
         yield verdict if is_blocked else Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge))

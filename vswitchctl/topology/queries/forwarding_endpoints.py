@@ -1,4 +1,4 @@
-"""Find the endpoints that the file presents as routers. The file does not say what they forward."""
+"""Find the endpoints that the file presents as routers, and the controllers. What they forward is unknown."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.topology import EndpointNode, Interface, Namespace, PortGroup, Topology, Tun
+from vswitchctl.topology.queries.controllers import controlled_bridges
 
 
 class Forwarder(NamedTuple):
@@ -84,6 +85,18 @@ def find_forwarder(topology: Topology, sources: Iterable[str], targets: Iterable
             further |= networks
         reached = _with_routed(topology, further) - seen
     return ""
+
+
+def find_controller(topology: Topology, sources: Iterable[str], targets: Iterable[str]) -> str:
+    """Return a bridge whose controller could pass packets from one of some networks to one of others, or ''.
+
+    A controller can rewrite a packet, and can move it to any other bridge with a controller.
+    """
+    bridges = {node.network: name for name, node in controlled_bridges(topology).items() if node.network}
+    if not bridges or _with_routed(topology, set(sources)).isdisjoint(bridges):
+        return ""
+    near_targets = _with_routed(topology, set(targets))
+    return next((name for network, name in bridges.items() if network in near_targets), "")
 
 
 @derived(*GRAPH)

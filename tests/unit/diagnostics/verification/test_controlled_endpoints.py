@@ -9,6 +9,7 @@ from vswitchctl.diagnostics.verification.expectations import Expectations, selec
 from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
+from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.controllers import border_bridges
 
@@ -38,8 +39,8 @@ acls:
 """
 
 
-def why(source: str, to: str, name: str = "icmp") -> Why:
-    expectations = Expectations(load_text(SITE).require())
+def why(source: str, to: str, name: str = "icmp", site: str = SITE) -> Why:
+    expectations = Expectations(load_text(site).require())
     verdicts = list(known_verdicts(expectations, f"{source}:eth0", f"{to}:eth0"))
     return verdicts[[kind.name for kind in expectations.traffic].index(name)].why
 
@@ -74,6 +75,49 @@ def test_the_controller_may_rewrite_a_packet_into_one_that_a_rule_allows() -> No
         assert why(*pair, "tcp 80") is Why.UNDECIDED
         assert why(*pair, "tcp other") is Why.UNDECIDED
         assert why(*pair, "icmp") is Why.NO_RULE
+
+
+ROUTED = """
+name: site
+networks:
+  lab: {subnets: 10.0.0.0/24, gateway: 10.0.0.254}
+  office: {subnets: 10.9.0.0/24, gateway: 10.9.0.254}
+  second: {subnets: 10.5.0.0/24}
+  apart: {subnets: 10.6.0.0/24}
+routers: {r: {networks: [lab, office]}}
+nodes:
+  br0: {kind: bridge}
+  s1: {kind: bridge, controller: 'unix:/run/app', network: lab, bridge: br0}
+  s2: {kind: bridge, controller: 'unix:/run/app', network: second, bridge: br0}
+  h1: {kind: namespace, bridge: s1, interfaces: {eth0: {network: lab, ip: 10.0.0.1/24}}}
+  h2: {kind: namespace, bridge: s1, interfaces: {eth0: {network: lab, ip: 10.0.0.2/24}}}
+  pc: {kind: namespace, bridge: br0, interfaces: {eth0: {network: office, ip: 10.9.0.1/24, acls: a}}}
+  db: {kind: namespace, bridge: br0, interfaces: {eth0: {network: second, ip: 10.5.0.1/24}}}
+  other: {kind: namespace, bridge: br0, interfaces: {eth0: {network: apart, ip: 10.6.0.1/24}}}
+acls:
+  a: [{direction: out, action: allow, protocol: tcp, ports: 80, to: 10.0.0.1}]
+"""
+
+
+def test_the_controller_may_give_a_routed_packet_to_another_endpoint() -> None:
+    assert why("pc", "h2", "tcp 80", ROUTED) is Why.UNDECIDED
+    assert why("pc", "h2", "icmp", ROUTED) is Why.NO_RULE
+
+
+def test_the_controller_may_move_a_packet_to_its_other_bridge() -> None:
+    assert why("h1", "db", site=ROUTED) is Why.UNDECIDED
+    assert why("h1", "other", site=ROUTED) is Why.NETWORK
+
+
+@pytest.mark.parametrize(
+    ("source", "to", "bridge"), [("pc", "h2", "s1"), ("h1", "db", "s2"), ("h1", "other", "")]
+)
+def test_never_names_the_controller_that_could_break_it(source: str, to: str, bridge: str) -> None:
+    ends = f"from: {{interface: '{source}:eth0'}}, to: {{interface: '{to}:eth0'}}"
+    topology = load_text(ROUTED + f"expect: {{never: [{{{ends}}}]}}").require()
+    (outcome,) = decide_assertions(topology).values()
+    assumption = f"the controller of bridge {bridge} does not redirect or rewrite it" if bridge else ""
+    assert outcome.assumption == assumption
 
 
 def test_the_managed_bridge_keeps_another_tenant_away() -> None:
