@@ -19,6 +19,7 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 from vswitchctl.topology.queries.encryption import encrypted_overlays
+from vswitchctl.topology.queries.fragments import has_blind_denial
 from vswitchctl.topology.queries.mirrors import list_declared_mirrors
 from vswitchctl.topology.queries.nat import has_virtual_target
 from vswitchctl.topology.queries.through_host import find_exits
@@ -218,6 +219,14 @@ def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[s
         "audit",
         "These interfaces are in audit mode, so their ACLs do not protect them and were not verified: {}.",
         [Section.INTERFACES.id(end) for end, interface in interfaces if interface.audit],
+    )
+    yield (
+        "fragments",
+        (
+            "Only whole packets were traced. On the userspace datapath, fragments skip a stateless denial "
+            "of some ports or of an ICMP type in these ACLs, and a later rule may allow them: {}."
+        ),
+        [Section.ACLS.id(name) for name, rules in topology.acls.items() if has_blind_denial(rules)],
     )
     yield (
         "bypass",

@@ -6,6 +6,8 @@ rule_dpif_lookup_from_table in ofproto/ofproto-dpif.c.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.topology.queries.traffic_classes import PORT_MAX, spans
 
@@ -19,6 +21,10 @@ def is_blind_to_fragments(rule: Rule) -> bool:
     if rule.stateful or (not rule.ports and rule.icmp_type is None):
         return False
     return not _lists_every_port(rule) if rule.action == "allow" else not lists_zero(rule)
+
+
+def has_blind_denial(rules: Iterable[Rule]) -> bool:
+    return any(rule.action != "allow" and is_blind_to_fragments(rule) for rule in rules)
 
 
 def _lists_every_port(rule: Rule) -> bool:

@@ -1,4 +1,4 @@
-"""`verify` says what it assumes about the underlay."""
+"""`verify` says what it assumes about the underlay and about fragments."""
 
 import pytest
 
@@ -25,3 +25,14 @@ def test_the_assumption_about_the_underlay_follows_the_encryption(encryption, st
     topology = load_text(SITE.replace("ENCRYPTION", encryption), "yaml").require()
     (underlay,) = (view for view in assumptions(topology, ()) if view.kind == "underlay")
     assert underlay.text.startswith(start) and "hv2" in underlay.text
+
+
+def test_a_denial_that_fragments_skip_is_named():
+    acls = """acls:
+  port: [{direction: in, action: deny, stateful: false, protocol: udp, ports: 5000}]
+  from-zero: [{direction: in, action: deny, stateful: false, protocol: udp, ports: 0-5000}]
+  stateful: [{direction: in, action: deny, protocol: udp, ports: 5000}]
+"""
+    topology = load_text(SITE.replace("ENCRYPTION", "none") + acls, "yaml").require()
+    (fragments,) = (view for view in assumptions(topology, ()) if view.kind == "fragments")
+    assert fragments.entities == ("acls/port",)
