@@ -6,11 +6,10 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Network, ip_network
 
 from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targets
+from vswitchctl.features.nat.checks_next_hops import check_next_hops
 from vswitchctl.features.nat.health_checks.checks import check_bridges, check_forwards, check_gateways
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nat import Range
-from vswitchctl.model.document.node_index import index_nodes
-from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Network, Router
@@ -108,32 +107,6 @@ def _check_outside_network(subject: Subject, name: str, router: Router, network:
         yield Issue(
             path, message, "add a route to your upstream router: 'routes: [{to: default, via: ADDRESS}]'"
         )
-
-
-def check_next_hops(subject: Subject) -> Iterator[Issue]:
-    """Check that the bridge of each next hop in an outside network has flows, because NAT happens there."""
-    topology = subject.topology
-    bridges = index_nodes(topology).infrastructure
-    for network in group_routers_by_outside_network(topology):
-        without_flows = {name for name, node in bridges.items() if only_network(node) == network}
-        for end, bridge in subject.wires.attached.get(network, {}).items() if without_flows else ():
-            if bridge in without_flows:
-                yield from _refuse_as_next_hop(subject, network, end, bridge)
-
-
-def _refuse_as_next_hop(subject: Subject, network: str, end: str, bridge: str) -> Iterator[Issue]:
-    interface = subject.topology.interface(end)
-    addresses = set(filter(_is_ipv4, interface.bare_ips if interface else ()))
-    for name in group_routers_by_outside_network(subject.topology)[network]:
-        for number, route in enumerate(subject.topology.routers[name].routes):
-            if route.via in addresses:
-                yield Issue(
-                    ("routers", name, "routes", number, "via"),
-                    f"NAT passes no traffic to next hop '{end}', because its bridge '{bridge}' has no flows "
-                    "of vswitchctl",
-                    "link the next hop to an Open vSwitch bridge without a 'controller'",
-                    concern=concerning("next-hop-without-flows", name, end),
-                )
 
 
 def check_routed_prefixes(subject: Subject) -> Iterator[Issue]:
