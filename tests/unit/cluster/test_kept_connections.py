@@ -60,7 +60,9 @@ def ask(peers: Peers, *, is_periodic: bool = True) -> socket.socket:
 
 def await_end(connection: socket.socket) -> None:
     """Wait for much less than KEPT_IDLE_TIMEOUT. An idle connection gets readable when the server ends it."""
-    assert select.select([connection], [], [], protocol.KEPT_IDLE_TIMEOUT / 3)[0]
+    # If that happens before the response is closed, httpcore's pool notices it and closes the socket.
+    is_closed = connection.fileno() == -1
+    assert is_closed or select.select([connection], [], [], protocol.KEPT_IDLE_TIMEOUT / 3)[0]
 
 
 def test_only_the_connection_of_a_periodic_request_outlasts_the_idle_timeout(peers: Peers) -> None:
