@@ -28,7 +28,7 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Iterator
     if not bridge:
         yield from verdicts
         return
-    is_near = find_controller(expectations.topology, [sender.network], [receiver.network])
+    is_near = bool(find_controller(expectations.topology, [sender.network], [receiver.network]))
     passing = NOTHING
     if is_near or expectations.pair(source, to).ways:
         passing = sender.party.outbound.possible & receiver.party.inbound.possible

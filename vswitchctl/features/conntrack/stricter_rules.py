@@ -6,7 +6,7 @@ The compiled rules are compared, so a peer counts with its addresses, and names 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from ipaddress import IPV4LENGTH, IPV6LENGTH
 from itertools import chain
 from operator import attrgetter
@@ -126,26 +126,29 @@ def _allows_more(old: Iterable[_Extent], new: Sequence[_Extent]) -> bool:
     for position, rule in enumerate(new):
         positions.setdefault(rule, position)
     denials = set[_Extent]()
-    other_denials = dict.fromkeys(rule for rule in positions if not rule.allow)  # These keep their order.
+    other_denials = {rule: position for rule, position in positions.items() if not rule.allow}
     for rule in old:
         if not rule.allow:
             denials.add(rule)
             other_denials.pop(rule, None)
             continue
-        end = positions.get(rule, len(new))
-        for denial in other_denials:
-            if positions[denial] < end and not _takes_from(denial, rule, denials):
-                continue
-            end = min(end, positions[denial])
-            break
+        end = _find_end(rule, positions.get(rule, len(new)), other_denials, denials)
         if end != positions.get(rule) and _lacks_successors(rule, new[:end], denials):
             return True
     return False
 
 
-def _takes_from(denial: _Extent, rule: _Extent, former_denials: Set[_Extent]) -> bool:
-    """Check whether a denial may drop packets of a rule. One packet can match peers of several families."""
-    return bool(denial.services & rule.services) and not _is_covered(denial, former_denials)
+def _find_end(rule: _Extent, limit: int, denials: Mapping[_Extent, int], former_denials: Set[_Extent]) -> int:
+    """Return the position of the first denial that may drop packets of a rule, but at most `limit`.
+
+    The peers are not compared, because one packet can match peers of several families.
+    """
+    for denial, position in denials.items():
+        if position >= limit:
+            break
+        if denial.services & rule.services and not _is_covered(denial, former_denials):
+            return position
+    return limit
 
 
 def _lacks_successors(rule: _Extent, new: Iterable[_Extent], former_denials: Set[_Extent]) -> bool:

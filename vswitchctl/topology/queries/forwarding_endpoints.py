@@ -1,4 +1,4 @@
-"""Find the endpoints that the file presents as routers, and the controllers. What they forward is unknown."""
+"""Find the controllers and routing endpoints, which can forward packets that the file does not describe."""
 
 from __future__ import annotations
 
