@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Network, ip_network
 
 from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targets
-from vswitchctl.features.nat.checks_next_hops import check_next_hops
 from vswitchctl.features.nat.health_checks.checks import check_bridges, check_forwards, check_gateways
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nat import Range
@@ -372,5 +371,4 @@ HOOKS = CheckHooks(
         check_gateways,
         check_bridges,
     ),
-    tightened=(check_next_hops,),
 )

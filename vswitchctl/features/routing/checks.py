@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
+from vswitchctl.features.routing.checks_outside_hops import check_outside_hops
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.identifiers import split_portgroup
@@ -502,4 +503,7 @@ def _check_network_paths(
         yield Issue(path, message, remedy)
 
 
-HOOKS = CheckHooks(layout=(check_gateways, routers, check_subnet_overlaps, routes, check_router_connectivity))
+HOOKS = CheckHooks(
+    layout=(check_gateways, routers, check_subnet_overlaps, routes, check_router_connectivity),
+    tightened=(check_outside_hops,),
+)

@@ -41,7 +41,7 @@ class _OutsideNetwork:
                 self.standbys.setdefault(address, user)
 
 
-def check_next_hops(subject: Subject) -> Iterator[Issue]:
+def check_outside_hops(subject: Subject) -> Iterator[Issue]:
     topology = subject.topology
     for network, names in group_routers_by_outside_network(topology).items():
         if network not in topology.networks:
