@@ -29,8 +29,8 @@ from vswitchctl.topology.queries.routing import (
 from vswitchctl.topology.similar_names import list_some
 
 NEXT_HOP_REMEDY = (
-    "use an endpoint's address as the next hop. The address must be in the endpoint's 'ip' key or "
-    "'allowed' key, or in the network's 'addresses'. "
+    "use an endpoint's address as the next hop. The address must be in the endpoint's 'ip' key or in the "
+    "network's 'addresses', or, in an inside network, in the endpoint's 'allowed' key. "
     "For a next hop on a physical LAN, connect the network to exactly one uplink or LAN"
 )
 
@@ -344,7 +344,7 @@ def _check_next_hop(
             "set 'via' to the address of the next router",
         )
     else:
-        yield from _check_next_hop_location(subject, route, network, path)
+        yield from _check_next_hop_location(subject, router, route, network, path)
 
 
 def _suggest_next_hop(router: Router, subnets: RoutedSubnets) -> str:
@@ -358,7 +358,7 @@ def _suggest_next_hop(router: Router, subnets: RoutedSubnets) -> str:
 
 
 def _check_next_hop_location(
-    subject: Subject, route: RouterRoute, network: str, path: Path
+    subject: Subject, router: Router, route: RouterRoute, network: str, path: Path
 ) -> Iterator[Issue]:
     """Check that the next hop is an endpoint, a virtual IP of endpoints, or a device on the only LAN."""
     if route.via == subject.topology.networks[network].host_ip:
@@ -374,7 +374,10 @@ def _check_next_hop_location(
     if joined_vm:
         yield from _check_joined_next_hop(subject, route, network, path)
         return
+    uplinks = subject.uplinks.get(network, ())
     virtual_ip_users = subject.allowed.get((network, ip_address(route.via)), ())
+    if network == router.outside and uplinks:
+        virtual_ip_users = ()  # The router looks for the address only behind the uplinks.
     if owner is not None or (virtual_ip_users and route.mac is None):
         ends = virtual_ip_users if owner is None else (owner, *virtual_ip_users)
         for end in dict.fromkeys(ends):
@@ -382,7 +385,6 @@ def _check_next_hop_location(
             if not only_network(subject.topology.nodes.get(bridge)):  # Port security needs flows.
                 yield from _check_next_hop_port_security(subject, route, end, path)
         return
-    uplinks = subject.uplinks.get(network, ())
     lans = subject.wires.lans.get(network, {})
     ways_out = {lans.get(uplink, uplink) for uplink in uplinks}  # The uplinks to one LAN count as one way.
     if len(ways_out) != 1:

@@ -127,9 +127,10 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
         return
     macs = declared_macs_in(topology, network)
     hops_with_mac = {ip_address(via) for via in macs}
-    # An allowed address is a virtual IP of endpoints, unless a route declares a MAC address for it.
-    virtual_ips = _allowed_host_addresses(topology, network) - hops_with_mac
-    endpoint_ips = _declared_addresses(topology, network) | virtual_ips
+    endpoint_ips = _declared_addresses(topology, network)
+    # In an inside network, an allowed address is a virtual IP, unless a route declares a MAC address for it.
+    if any(network in router.networks for router in routers.values()):
+        endpoint_ips |= _allowed_host_addresses(topology, network) - hops_with_mac
     for name, route in routes:
         via = ip_address(route.via)
         if via in endpoint_ips or route.via == topology.networks[network].host_ip:
