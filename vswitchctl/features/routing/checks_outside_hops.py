@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from ipaddress import ip_network
+from typing import NamedTuple
 
 from vswitchctl.model.concerns import concerning
+from vswitchctl.model.derived import LAYOUT, derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.topology import Interface, PortGroup, RouterRoute, Topology
@@ -41,7 +43,23 @@ class _OutsideNetwork:
                 self.standbys.setdefault(address, user)
 
 
+class RouterHop(NamedTuple):
+    router: str
+    network: str
+    address: str
+
+
 def check_outside_hops(subject: Subject) -> Iterator[Issue]:
+    return (issue for _, issue in _find_issues(subject))
+
+
+@derived(*LAYOUT)
+def find_dead_hops(topology: Topology) -> dict[RouterHop, Issue]:
+    """Return the error of each next hop that passes no traffic. An earlier release may have stored it."""
+    return {hop: issue for hop, issue in _find_issues(Subject(topology)) if issue.severity == "error"}
+
+
+def _find_issues(subject: Subject) -> Iterator[tuple[RouterHop, Issue]]:
     topology = subject.topology
     for network, names in group_routers_by_outside_network(topology).items():
         if network not in topology.networks:
@@ -53,8 +71,9 @@ def check_outside_hops(subject: Subject) -> Iterator[Issue]:
                 is_used = route.via in outside.owners or route.via in outside.standbys
                 if is_used and next_hop_network(topology, router, route) == network:
                     path = ("routers", name, "routes", number, "via")
-                    yield from _check_bridge(subject, outside, route, path)
-                    yield from _check_standby(topology, outside, route, path)
+                    hop = RouterHop(name, network, route.via)
+                    yield from ((hop, issue) for issue in _check_bridge(subject, outside, route, path))
+                    yield from ((hop, issue) for issue in _check_standby(topology, outside, route, path))
 
 
 def _check_bridge(

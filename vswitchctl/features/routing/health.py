@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
+from itertools import chain
 
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
@@ -14,6 +15,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.routing.checks_outside_hops import find_dead_hops
 from vswitchctl.features.routing.compile_routers import outside_hops
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
 from vswitchctl.model.document.placement import daemons
@@ -46,7 +48,31 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[Fa
     # Ignore an unanswered probe if the next hop has since moved, for example in a VM migration.
     current = set(loop.snapshot().last_pass.desired.next_hop_probes)
     valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
-    return judge_next_hops(snapshot, valid, replied, errors)
+    # A next hop that passes no traffic is down even if it replies.
+    faults = chain(judge_next_hops(snapshot, valid, replied, errors), _report_dead_hops(snapshot))
+    last_by_hop = {(fault.topology, fault.entity, fault.name): fault for fault in faults}
+    return iter(last_by_hop.values())
+
+
+def _report_dead_hops(snapshot: HealthSnapshot) -> Iterator[Fault]:
+    for stored in snapshot.topologies:
+        topology = stored.topology.name
+        for hop, error in find_dead_hops(stored.topology).items():
+            yield Fault(
+                severity=Health.DOWN,
+                reason=error.message,
+                remedy=f"Correct the file and apply it: {error.remedy}.",
+                cause=_cause(topology, hop.network, hop.address),
+                kind="next-hop",
+                name=hop.address,
+                topology=topology,
+                entity=Section.ROUTERS.id(hop.router),
+                blocks=(Blockage(network=hop.network, next_hop=hop.address),),
+            )
+
+
+def _cause(topology: str, network: str, address: str) -> str:
+    return f"next-hop:{topology}/{network}:{address}"
 
 
 def _is_virtual_ip(probe: NextHopProbe) -> bool:
@@ -92,7 +118,7 @@ def judge_next_hops(
                 severity=Health.DOWN,
                 reason=_symptom(probe, name, host),
                 remedy=_remedy(topology, probe, name),
-                cause=f"next-hop:{owner.topology}/{probe.network}:{name}",
+                cause=_cause(owner.topology, probe.network, name),
                 explained_by=without_duplicates(_explanations(topology, probes, host)),
                 blocks=(Blockage(network=probe.network, next_hop=name),),
             )
