@@ -190,7 +190,7 @@ class Losses:
 
     def _losses_at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
         blocks = self._faults(exit_.bridge).at_next_hop
-        address = self._next_hop(exit_) if blocks else ""
+        router, address = self._next_hop(exit_) if blocks else ("", "")
         if not address:
             return
         exit_port = exit_.bridge, self._hosts.names.port_names.get((exit_.bridge, exit_.port), "")
@@ -198,13 +198,14 @@ class Losses:
             block
             for block in blocks
             if ip_address(block.blockage.next_hop) == ip_address(address)
+            and block.blockage.nat_router in ("", router)
             and (not block.blockage.port or (block.blockage.bridge, block.blockage.port) == exit_port)
         )
         for fault in self._matching_faults(at_address, self._network(exit_)):
             yield Loss(fault, exit_.step, f"while the packet travels to next hop {address}")
 
-    def _next_hop(self, exit_: Exit) -> str:
-        """Return the packet's next hop address. Without a next hop, return its destination address."""
+    def _next_hop(self, exit_: Exit) -> tuple[str, str]:
+        """Return the packet's last router, if any, and its next hop or else its destination address."""
         for step in reversed(self._walk.way_to(exit_.step)):
             if self._walk.steps[step].table not in (ROUTE.id, MTU.id):
                 continue
@@ -216,9 +217,9 @@ class Losses:
             router = self._source.topology.routers.get(name) if section == "routers" else None
             # Static routes have the rule numbers from 1 on. The numbers of NAT rules are higher.
             if router is not None and 0 < rule <= min(len(router.routes), FLOATING_RULE):
-                return router.routes[rule - 1].via
-            return exit_.destination
-        return exit_.destination
+                return name, router.routes[rule - 1].via
+            return name if router else "", exit_.destination
+        return "", exit_.destination
 
     def _losses_at_nat(self, step: int) -> Iterator[Loss]:
         cause = self._owner_and_rule(step)

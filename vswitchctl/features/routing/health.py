@@ -67,7 +67,7 @@ def _report_dead_hops(snapshot: HealthSnapshot) -> Iterator[Fault]:
                 name=hop.address,
                 topology=topology,
                 entity=Section.ROUTERS.id(hop.router),
-                blocks=(Blockage(network=hop.network, next_hop=hop.address),),
+                blocks=(Blockage(network=hop.network, next_hop=hop.address, nat_router=hop.router),),
             )
 
 

@@ -92,7 +92,8 @@ class Blockage(View):
         "",
         description=(
             "The name of a router. New connections fail if they use the source NAT of this router. If "
-            "`forward` is set, the fault affects that port forward instead of source NAT."
+            "`forward` or `next_hop` is set, the fault affects that port forward or the routes to that next "
+            "hop instead of source NAT."
         ),
     )
     forward: int = Field(0, description="The position of a port forward in the router, starting at 1.")
