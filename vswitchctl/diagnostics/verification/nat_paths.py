@@ -10,6 +10,7 @@ from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.predictions import USABLE_SOURCES, choose_host
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.document.nodes import only_network
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -222,6 +223,13 @@ class _Outside:
         if incoming:
             return [_OpenPeers(part.seen or part.sources, part.services) for part in parts]
         return [_OpenPeers(part.destinations, part.services) for part in parts]
+
+
+def list_outside_receivers(topology: Topology, network: str) -> list[str]:
+    """Return the endpoints of an outside network, and its bridges without flows, at which a trace ends."""
+    ends = [end for end, interface in topology.endpoints().items() if interface.network == network]
+    bridges = [name for name, node in topology.nodes.items() if only_network(node) == network]
+    return ends + bridges
 
 
 def find_failed_check(path: NatPath, topology: Topology, faults: Sequence[HealthView]) -> HealthView | None:

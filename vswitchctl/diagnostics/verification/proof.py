@@ -40,6 +40,7 @@ from vswitchctl.diagnostics.verification.nat_paths import (
     NatPath,
     find_failed_check,
     find_nat_paths,
+    list_outside_receivers,
     outside_view,
 )
 from vswitchctl.diagnostics.verification.packets import (
@@ -423,10 +424,7 @@ class _Proof:
         else:
             ingress = endpoint
             packet = outgoing_packet(path, endpoint)
-            ends = {
-                end for end, interface in topology.endpoints().items() if interface.network == outside_network
-            }
-            receivers = {*uplinks, *ends}
+            receivers = {*uplinks, *list_outside_receivers(topology, outside_network)}
         size = min(self._endpoint_mtu(endpoint), self._mtus[outside_network])
         walks = yield from self._follow(ingress, None, packet, paths)
         for walk in walks:
