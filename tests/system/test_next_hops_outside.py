@@ -1,4 +1,4 @@
-"""Next hops in an outside network that are virtual IPs or lie on a Linux bridge, with real packets."""
+"""The answers about endpoints that are next hops in an outside network agree with real packets."""
 
 from contextlib import closing
 from pathlib import Path
@@ -42,8 +42,14 @@ nodes:
     tenant: red
     interfaces: {eth0: {network: web, ip: [10.1.0.11/24, "2001:db8:1::11/64"]}}
   hop: {kind: namespace, tenant: red, default_route: false, interfaces: {eth0: {network: wan}}}
+  peer:
+    kind: namespace
+    tenant: red
+    default_route: false
+    interfaces: {eth0: {network: wan, ip: [198.51.100.4/24]}}
 links:
   - {ends: ["web1:eth0", br0]}
+  - {ends: ["peer:eth0", br0]}
 """
 
 
@@ -64,10 +70,12 @@ def on_linux_bridge() -> dict:
 
 
 def play_internet(namespace: str) -> None:
+    present = inside("ip", "address", "show", "dev", "eth0", namespace=namespace)
+    for address, *flags in ((f"{HOP4}/24",), (f"{HOP6}/64", "nodad")):
+        if address not in present:
+            inside("ip", "address", "add", address, "dev", "eth0", *flags, namespace=namespace)
     for command in (
         "link set lo up",
-        f"address replace {HOP4}/24 dev eth0",
-        f"address replace {HOP6}/64 dev eth0 nodad",
         f"address replace {FAR4}/32 dev lo",
         f"address replace {FAR6}/128 dev lo",
         "route replace 2001:db8:1::/64 via 2001:db8:ff::2",
@@ -79,15 +87,19 @@ def next_hops(stack: Stack) -> list[tuple[str, str]]:
     return sorted((view["name"], view["health"]) for view in stack.get("/health?kind=next-hop"))
 
 
+def apply(stack: Stack, site: dict, directory: Path) -> None:
+    file = directory / "site.yaml"
+    file.write_text(yaml.safe_dump(site))
+    stack.apply(file)
+
+
 def test_a_standby_does_not_hide_the_router_behind_the_uplink(stack: Stack, tmp_path: Path) -> None:
     site = with_standby()
     site["nodes"]["out"] = {"kind": "uplink", "interface": "wan-out", "network": "wan"}
     site["links"].append({"ends": ["out", "br0"]})
-    file = tmp_path / "site.yaml"
-    file.write_text(yaml.safe_dump(site))
     with outsider("isp", "wan-out", f"{HOP4}/24"):
         play_internet("isp")
-        stack.apply(file)
+        apply(stack, site, tmp_path)
         until(lambda: reaches("web1", FAR4) and reaches("web1", FAR6), "both IP versions pass")
         until(lambda: next_hops(stack) == [(HOP4, "ok"), (HOP6, "ok")], "both next hops reply")
         stack.cli("verify")
@@ -124,4 +136,39 @@ def test_a_stored_route_that_cannot_work_is_a_fault(stack: Stack, site, ipv6_pas
     assert reason in stack.cli("status", code=1)
     stack.cli("trace", "web1", FAR4, code=2)
     stack.cli("trace", "web1", FAR6, code=0 if ipv6_passes else 2)
+    assert reaches("peer", HOP4)
+    stack.cli("trace", "peer", "hop", "--packet", f"ip_dst={HOP4}")
+    stack.cli("destroy", "site", "--yes")
+
+
+def test_verify_accepts_an_ipv6_route_to_a_linux_bridge(stack: Stack, tmp_path: Path) -> None:
+    site = on_linux_bridge()
+    site["routers"]["edge"]["routes"][0]["via"] = "198.51.100.4"
+    site["nodes"]["peer"]["interfaces"]["eth0"]["port_security"] = False
+    apply(stack, site, tmp_path)
+    play_internet("hop")
+    assert reaches("web1", FAR6)
+    stack.cli("verify")
+    stack.cli("destroy", "site", "--yes")
+
+
+def test_trace_finds_the_reply_that_the_port_security_of_a_next_hop_drops(
+    stack: Stack, tmp_path: Path
+) -> None:
+    site = yaml.safe_load(SITE)
+    interface = site["nodes"]["hop"]["interfaces"]["eth0"]
+    interface["ip"] = [f"{HOP4}/24", f"{HOP6}/64"]
+    site["links"].append({"ends": ["hop:eth0", "br0"]})
+    apply(stack, site, tmp_path)
+    play_internet("hop")
+    for address in (FAR4, FAR6):
+        assert not reaches("web1", address, SILENCE)
+        assert "dropped by port security" in stack.cli("trace", "web1", address, code=2)
+
+    interface["allowed"] = [{"ip": "0.0.0.0/0"}, {"ip": "::/0"}]
+    apply(stack, site, tmp_path)
+    play_internet("hop")
+    for address in (FAR4, FAR6):
+        assert reaches("web1", address)
+        stack.cli("trace", "web1", address)
     stack.cli("destroy", "site", "--yes")

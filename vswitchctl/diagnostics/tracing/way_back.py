@@ -1,7 +1,8 @@
-"""Trace the reply to a routed packet that leaves through an uplink, if that reply can have another fate.
+"""Trace the reply to a routed packet that leaves the topology, if that reply can have another fate.
 
 On a LAN that several hosts share, the reply enters at the host that has translated the packet, and without
-NAT at the active gateway host. If the sender is on a LAN too, the router may refuse only the reply.
+NAT at the active gateway host. If the sender is on a LAN too, the router may refuse only the reply. If
+the next hop is an endpoint, the reply must pass its port security and its ACLs.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ TraceDirection = Callable[[Hosts, Packet, Sender, str, Destination, Walk], tuple
 def trace_way_back(
     hosts: Hosts, packet: Packet, source: Sender, forth: Way, walk: Walk, trace: TraceDirection
 ) -> Way | None:
-    """Return the path of the reply, or None unless a packet is routed to a shared LAN or from a LAN."""
+    """Return the path of the reply, or None if there is nothing to say about it."""
     topology = source.topology
     is_on_lan = isinstance(topology.nodes.get(source.end), Uplink) and source.network in router_of(topology)
     expects_reply = packet.has_answer and forth.verdict == "delivered"
@@ -42,13 +43,19 @@ def trace_way_back(
         return None
     (way_out,) = forth.reached
     network = _exit_network(source, walk, way_out)
-    if network == source.network or not isinstance(topology.nodes.get(way_out), Uplink):
+    if network == source.network:
+        return None
+    if topology.interface(way_out) is not None and not walk.controlled:
+        way = trace_exit_reply(hosts, packet, source, walk, trace, way_out)
+        # A reply that passes proves nothing, because the next hop may never send it.
+        return way if way.verdict == "dropped" else None
+    if not isinstance(topology.nodes.get(way_out), Uplink):
         return None
     candidates = _list_gateway_uplinks(source, way_out, network)
     if not candidates and not is_on_lan:
         return None
     if walk.translations or not candidates:
-        return trace_uplink_reply(hosts, packet, source, walk, trace, way_out)
+        return trace_exit_reply(hosts, packet, source, walk, trace, way_out)
     for uplink in candidates:
         with suppress(HostDown, NotFound):  # The next host may have taken over from this one.
             # Only the active host routes a frame for the MAC address that all hosts share.
@@ -63,12 +70,12 @@ def trace_way_back(
     return Way(packet=flow_text(unsent.fields), bridge=bridge, verdict="unknown", sentence=sentence, hops=())
 
 
-def trace_uplink_reply(
-    hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, uplink: str
+def trace_exit_reply(
+    hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, way_out: str
 ) -> Way:
-    """Trace a reply that returns to the router through the uplink by which the request has left."""
-    entry = _enter_by(hosts, source, uplink, _exit_network(source, walk, uplink))
-    sent = replace(packet, fields=walk.arrived[uplink]) if walk.translations else packet
+    """Trace a reply that returns through the uplink or the endpoint by which the request has left."""
+    entry = _enter_by(hosts, source, way_out, _exit_network(source, walk, way_out))
+    sent = replace(packet, fields=walk.arrived[way_out]) if walk.translations else packet
     reply = _build_reply(sent, entry, gateway_mac_at(entry))
     way, _ = trace(hosts, reply, entry, source.end, _reply_goal(hosts, source), walk)
     return way
@@ -94,15 +101,15 @@ def _exit_network(source: Sender, walk: Walk, way_out: str) -> str:
     return networks_by_tag(source.stored).get(walk.exits[way_out][0].tag, source.network)
 
 
-def _enter_by(hosts: Hosts, source: Sender, uplink: str, network: str) -> Sender:
-    name = f"{source.topology.name}/{uplink}"
+def _enter_by(hosts: Hosts, source: Sender, end: str, network: str) -> Sender:
+    name = f"{source.topology.name}/{end}"
     hosts.load_host_of(name)
     return replace(find_entry(hosts.names, name), arrival_network=network)
 
 
 def _build_reply(request: Packet, entry: Sender, mac: str) -> Packet:
     reply = request.build_reply(entry, mac)
-    node = entry.topology.nodes[entry.end]
+    node = entry.topology.nodes.get(entry.end)
     if isinstance(node, Uplink) and entry.network in node.trunk:
         reply.fields["dl_vlan"] = str(node.trunk[entry.network])
     return reply
