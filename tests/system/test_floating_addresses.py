@@ -87,8 +87,8 @@ def test_an_allowed_address_beyond_the_subnets_is_no_virtual_ip(stack: Stack, tm
     data["routers"]["red"]["routes"] = [{"to": "192.0.2.0/24", "via": "10.1.0.11"}]
     with applied(stack, tmp_path / "floating.yaml", data):
         said = traced(stack, "far", "192.0.2.7")
-        assert said["delivered"], said["sentence"]
-        assert said["forth"]["reached"] == ["lb1:eth0"]
+        assert (said["forth"]["verdict"], said["forth"]["reached"]) == ("delivered", ["lb1:eth0"])
+        assert "lb1:eth0 may not send from IP address 192.0.2.7" in said["back"]["sentence"]
 
 
 @contextlib.contextmanager

@@ -54,7 +54,10 @@ nodes:
     tenant: red
     interfaces: {eth0: {network: web, ip: [10.1.0.12/24, "fd00:1::12/64"], acls: [closed]}}
   plain: {kind: namespace, tenant: red, interfaces: {eth0: {network: flat, ip: 10.2.0.11/24}}}
-  outer: {kind: namespace, tenant: red, interfaces: {eth0: {network: wan, ip: 198.51.100.11/24}}}
+  outer:
+    kind: namespace
+    tenant: red
+    interfaces: {eth0: {network: wan, ip: 198.51.100.11/24, allowed: [{ip: 10.9.0.0/24}]}}
 links:
   - {ends: [up, br-office]}
   - {ends: ["open:eth0", br-office]}
