@@ -109,7 +109,7 @@ def test_the_first_trace_resolves_the_next_hop(office: Stack, address: str) -> N
     ("addresses", "next_hop"),
     [
         ({"ip": "", "nw_src": "10.1.0.11", "nw_dst": "203.0.113.1"}, "198.51.100.1"),
-        ({"ipv6": "", "ipv6_src": "fd00:1::11", "ipv6_dst": "2001:db8::1"}, "fd00:9::1"),
+        ({"udp6": "", "ipv6_src": "fd00:1::11", "ipv6_dst": "2001:db8::1"}, "fd00:9::1"),
     ],
 )
 def test_a_packet_for_an_unresolved_next_hop_leaves_by_the_uplink(
