@@ -107,25 +107,28 @@ def mac(name: str) -> str:
 
 
 def hidden_reply_arrives(source: str, to: str) -> bool:
-    """Send a DHCPv6 reply whose first fragment ends between two headers of destination options."""
+    """Send a DHCPv6 reply whose first fragment ends between two headers of destination options.
+
+    Check that both fragments reach the device, because only some kernels go on to reassemble them.
+    """
     data = b"x" * 200
     ends = mac(source), mac(to), address(source, 6), address(to, 6)
     datagram = udp6(*ends, udp(547, 546, data))[14 + 40 :]
     padding = bytes([0, 1, 4, 0, 0, 0, 0])  # RFC 8200 section 4.2
     first = 1, bytes([socket.IPPROTO_DSTOPTS]) + padding  # The lowest bit announces more fragments.
     last = 8, bytes([socket.IPPROTO_UDP]) + padding + datagram
-    with (
-        packet_socket(f"fr-{source}", "eth0") as device,
-        socket_in(f"fr-{to}", socket.AF_INET6, socket.SOCK_DGRAM) as receiver,
-    ):
-        receiver.bind(("", 546))
+    with packet_socket(f"fr-{source}", "eth0") as device, packet_socket(f"fr-{to}", "eth0") as receiver:
         receiver.settimeout(0.5)
         for number in range(4):
+            missing = set()
             for offset, part in (last, first):
-                header = struct.pack("!BBHI", socket.IPPROTO_DSTOPTS, 0, offset, number)
-                device.send(ipv6(*ends, socket.IPPROTO_FRAGMENT, header + part))
+                fragment = struct.pack("!BBHI", socket.IPPROTO_DSTOPTS, 0, offset, number) + part
+                device.send(ipv6(*ends, socket.IPPROTO_FRAGMENT, fragment))
+                missing.add(fragment)
             with contextlib.suppress(TimeoutError):
-                return receiver.recv(4000) == data
+                while missing:
+                    missing.discard(receiver.recv(4000)[14 + 40 :])
+                return True
     return False
 
 
