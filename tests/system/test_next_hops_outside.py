@@ -1,4 +1,4 @@
-"""The answers about endpoints that are next hops in an outside network agree with real packets."""
+"""The answers about endpoints that are next hops towards the outside agree with real packets."""
 
 from contextlib import closing
 from pathlib import Path
@@ -69,18 +69,19 @@ def on_linux_bridge() -> dict:
     return site
 
 
+def hold_far_addresses(namespace: str) -> None:
+    inside("ip", "link", "set", "lo", "up", namespace=namespace)
+    for address in (FAR4, FAR6):
+        inside("ip", "address", "replace", address, "dev", "lo", namespace=namespace)
+
+
 def play_internet(namespace: str) -> None:
     present = inside("ip", "address", "show", "dev", "eth0", namespace=namespace)
     for address, *flags in ((f"{HOP4}/24",), (f"{HOP6}/64", "nodad")):
         if address not in present:
             inside("ip", "address", "add", address, "dev", "eth0", *flags, namespace=namespace)
-    for command in (
-        "link set lo up",
-        f"address replace {FAR4}/32 dev lo",
-        f"address replace {FAR6}/128 dev lo",
-        "route replace 2001:db8:1::/64 via 2001:db8:ff::2",
-    ):
-        inside("ip", *command.split(), namespace=namespace)
+    inside("ip", "route", "replace", "2001:db8:1::/64", "via", "2001:db8:ff::2", namespace=namespace)
+    hold_far_addresses(namespace)
 
 
 def next_hops(stack: Stack) -> list[tuple[str, str]]:
@@ -152,23 +153,40 @@ def test_verify_accepts_an_ipv6_route_to_a_linux_bridge(stack: Stack, tmp_path: 
     stack.cli("destroy", "site", "--yes")
 
 
-def test_trace_finds_the_reply_that_the_port_security_of_a_next_hop_drops(
-    stack: Stack, tmp_path: Path
-) -> None:
-    site = yaml.safe_load(SITE)
-    interface = site["nodes"]["hop"]["interfaces"]["eth0"]
-    interface["ip"] = [f"{HOP4}/24", f"{HOP6}/64"]
-    site["links"].append({"ends": ["hop:eth0", "br0"]})
-    apply(stack, site, tmp_path)
-    play_internet("hop")
-    for address in (FAR4, FAR6):
-        assert not reaches("web1", address, SILENCE)
-        assert "dropped by port security" in stack.cli("trace", "web1", address, code=2)
+ANY_SOURCE = {"allowed": [{"ip": "0.0.0.0/0"}, {"ip": "::/0"}]}
+OUTSIDE = {"network": "wan", "ip": [f"{HOP4}/24", f"{HOP6}/64"]}
+INSIDE = {"network": "web", "ip": ["10.1.0.5/24", "2001:db8:1::5/64"]}
+ONE_WAY = [{"direction": "in", "action": "allow", "stateful": False}, {"direction": "out", "action": "deny"}]
 
-    interface["allowed"] = [{"ip": "0.0.0.0/0"}, {"ip": "::/0"}]
+
+@pytest.mark.parametrize(
+    ("has_nat", "interfaces", "reason"),
+    [
+        (True, [OUTSIDE], "dropped by port security"),
+        (True, [OUTSIDE | ANY_SOURCE], ""),
+        (True, [OUTSIDE | ANY_SOURCE | {"acls": ["one-way"]}], "does not come back: blocked"),
+        (False, [INSIDE], "dropped by port security"),
+        (False, [INSIDE | ANY_SOURCE], ""),
+        (False, [OUTSIDE, INSIDE | ANY_SOURCE], ""),
+    ],
+    ids=["spoofed", "allowed", "acl", "neighbour-spoofed", "neighbour-allowed", "other-interface"],
+)
+def test_trace_agrees_with_the_reply_of_a_next_hop(stack, tmp_path, has_nat, interfaces, reason) -> None:
+    site = yaml.safe_load(SITE) | {"acls": {"one-way": ONE_WAY}}
+    router = site["routers"]["edge"]
+    if not has_nat:
+        del router["outside"], router["nat"]
+        router["networks"].append("wan")
+    for route, address in zip(router["routes"], interfaces[0]["ip"], strict=True):
+        route["via"] = address.partition("/")[0]
+    site["nodes"]["hop"]["interfaces"] = {f"eth{number}": keys for number, keys in enumerate(interfaces)}
+    site["links"] += [{"ends": [f"hop:{name}", "br0"]} for name in site["nodes"]["hop"]["interfaces"]]
     apply(stack, site, tmp_path)
-    play_internet("hop")
+    if has_nat:
+        play_internet("hop")
+    else:
+        hold_far_addresses("hop")
     for address in (FAR4, FAR6):
-        assert reaches("web1", address)
-        stack.cli("trace", "web1", address)
+        assert reaches("web1", address, SILENCE if reason else ANSWERED) == (not reason)
+        assert reason in stack.cli("trace", "web1", address, code=2 if reason else 0)
     stack.cli("destroy", "site", "--yes")

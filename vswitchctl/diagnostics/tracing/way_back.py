@@ -20,11 +20,13 @@ from vswitchctl.diagnostics.tracing.verdict import Destination
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.placement import placement
+from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.trace import Way
 from vswitchctl.pipeline.tables import ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.endpoint_routes import find_route
 from vswitchctl.topology.queries.number_holders import networks_by_tag
 from vswitchctl.topology.queries.routing import router_of
 
@@ -42,14 +44,10 @@ def trace_way_back(
     if not (source.is_endpoint or is_on_lan) or not expects_reply or len(forth.reached) != 1:
         return None
     (way_out,) = forth.reached
+    if topology.interface(way_out) is not None:
+        return _find_lost_reply(hosts, packet, source, walk, trace, way_out)
     network = _exit_network(source, walk, way_out)
-    if network == source.network:
-        return None
-    if topology.interface(way_out) is not None and not walk.controlled:
-        way = trace_exit_reply(hosts, packet, source, walk, trace, way_out)
-        # A reply that passes proves nothing, because the next hop may never send it.
-        return way if way.verdict == "dropped" else None
-    if not isinstance(topology.nodes.get(way_out), Uplink):
+    if network == source.network or not isinstance(topology.nodes.get(way_out), Uplink):
         return None
     candidates = _list_gateway_uplinks(source, way_out, network)
     if not candidates and not is_on_lan:
@@ -70,13 +68,32 @@ def trace_way_back(
     return Way(packet=flow_text(unsent.fields), bridge=bridge, verdict="unknown", sentence=sentence, hops=())
 
 
+def _find_lost_reply(
+    hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, next_hop: str
+) -> Way | None:
+    """Return the path of a reply that cannot return through the endpoint to which a router has sent it.
+
+    A reply that passes proves nothing, because the next hop may never send it.
+    """
+    is_routed = any(step.table == ROUTE.id for step in walk.steps)
+    if walk.controlled or not is_routed:
+        return None
+    client, _ = Packet(walk.arrived[next_hop]).addresses
+    route = find_route(source.topology, next_hop, client)
+    if route is not None and route.interface != split_end(next_hop).interface:
+        return None  # The node may reply through either interface.
+    way = trace_exit_reply(hosts, packet, source, walk, trace, next_hop)
+    return way if way.verdict in ("blocked", "rejected", "dropped") else None
+
+
 def trace_exit_reply(
     hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, way_out: str
 ) -> Way:
     """Trace a reply that returns through the uplink or the endpoint by which the request has left."""
     entry = _enter_by(hosts, source, way_out, _exit_network(source, walk, way_out))
     sent = replace(packet, fields=walk.arrived[way_out]) if walk.translations else packet
-    reply = _build_reply(sent, entry, gateway_mac_at(entry))
+    is_neighbour = entry.is_endpoint and entry.network == source.network and not walk.translations
+    reply = _build_reply(sent, entry, packet.fields["dl_src"] if is_neighbour else gateway_mac_at(entry))
     way, _ = trace(hosts, reply, entry, source.end, _reply_goal(hosts, source), walk)
     return way
 
