@@ -39,18 +39,32 @@ def trace_way_back(
 ) -> Way | None:
     """Return the path of the reply, or None if there is nothing to say about it."""
     topology = source.topology
-    is_on_lan = isinstance(topology.nodes.get(source.end), Uplink) and source.network in router_of(topology)
     expects_reply = packet.has_answer and forth.verdict == "delivered"
-    if not (source.is_endpoint or is_on_lan) or not expects_reply or len(forth.reached) != 1:
+    if not (source.is_endpoint or _is_on_lan(source)) or not expects_reply or len(forth.reached) != 1:
         return None
     (way_out,) = forth.reached
     if topology.interface(way_out) is not None:
         return _find_lost_reply(hosts, packet, source, walk, trace, way_out)
+    if isinstance(topology.nodes.get(way_out), Uplink):
+        return _trace_lan_reply(hosts, packet, source, walk, trace, way_out)
+    return None
+
+
+def _is_on_lan(source: Sender) -> bool:
+    topology = source.topology
+    return isinstance(topology.nodes.get(source.end), Uplink) and source.network in router_of(topology)
+
+
+def _trace_lan_reply(
+    hosts: Hosts, packet: Packet, source: Sender, walk: Walk, trace: TraceDirection, way_out: str
+) -> Way | None:
+    """Return the path of the reply, or None unless the packet is routed to a shared LAN or from a LAN."""
+    topology = source.topology
     network = _exit_network(source, walk, way_out)
-    if network == source.network or not isinstance(topology.nodes.get(way_out), Uplink):
+    if network == source.network:
         return None
     candidates = _list_gateway_uplinks(source, way_out, network)
-    if not candidates and not is_on_lan:
+    if not candidates and not _is_on_lan(source):
         return None
     if walk.translations or not candidates:
         return trace_exit_reply(hosts, packet, source, walk, trace, way_out)
