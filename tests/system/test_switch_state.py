@@ -35,6 +35,12 @@ def lines(stack: Stack) -> list[str]:
     return appctl(stack, "dpctl/dump-conntrack").splitlines()
 
 
+def zone_of(line: str) -> int:
+    """Return the zone of a connection. Those of the host itself are in zone 0, which is not printed."""
+    found = re.search(r"zone=(\d+)", line)
+    return int(found[1]) if found else 0
+
+
 def as_documented(stack: Stack, command: str) -> None:
     """The remark behind a command in the documents is what it prints, columns aside."""
     (remark,) = documents.remarks(command)
@@ -61,9 +67,7 @@ def test_connections_are_those_of_conntrack_and_end_one_by_one(web: Stack, tmp_p
         assert pings("client", WEB[0]) and pings("client", WEB[1])
         views = web.json("conns")
         zones = {view["zone"] for view in views}
-        assert len(views) == len(
-            [line for line in lines(web) if int(re.findall(r"zone=(\d+)", line)[0]) in zones]
-        )
+        assert len(views) == len([line for line in lines(web) if zone_of(line) in zones])
         assert {view["topology"] for view in views} == {"web-acl", "blue"}
         (view,) = web.json("conns", "web-acl/web", "--port", "80", "--state", "established")
         assert (view["direction"], view["tenant"], view["acls"]) == ("in", "red", ["web"])
