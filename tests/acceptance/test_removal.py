@@ -28,7 +28,8 @@ MOVE_ADDRESSES = """
 from vswitchctl.daemon.cleanup import NO_SWITCH
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.model.state.host_device import host_port, host_port_peer
-from vswitchctl.model.state import ROOT, HostPortSpec, NetlinkState, OvsState, Owner, VethEnd, VethSpec
+from vswitchctl.model.state.owner import Owner
+from vswitchctl.model.state.resources import ROOT, HostPortSpec, NetlinkState, OvsState, VethEnd, VethSpec
 from vswitchctl.reconcile.device_diff import plan_wiring
 
 owner, driver = Owner("named", "nodes/wan"), NetlinkDriver()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from vswitchctl.model.document.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
 from vswitchctl.topology.document import Document, Finding
 from vswitchctl.topology.formats.networkx_io import (
@@ -19,6 +20,7 @@ from vswitchctl.topology.validate import validate
 __all__ = [
     "Document",
     "Finding",
+    "Topology",
     "TopologyBuilder",
     "dump_graphml",
     "dump_json",
