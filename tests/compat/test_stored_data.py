@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.promises.promise_list import COMPAT, database_folders, read_releases
+from tests.support.promises.releases import COMPAT, database_folders, read_releases
 from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.intent.database import IntentDatabase

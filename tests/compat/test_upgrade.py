@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.promises.promise_list import database_folders
+from tests.support.promises.releases import database_folders
 from tests.support.waiting import PATIENCE
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema, send_request
 from vswitchctl.drivers.processes.embedded import Embedded

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.database import cluster_hosts
 from tests.support.database.clients import SECONDS, Client, lans
-from tests.support.promises.promise_list import database_folders
+from tests.support.promises.releases import database_folders
 from tests.support.waiting import until
 from vswitchctl.daemon.host_name import settle_name
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema, transact

@@ -11,4 +11,4 @@ class Release(NamedTuple):
 
 
 FIRST_RELEASE = Release("0.1.0", "2fbbe77")
-PREVIOUS_RELEASE = Release("0.12.0", "8d70633c")
+PREVIOUS_RELEASE = Release("0.13.0", "f190fea2")

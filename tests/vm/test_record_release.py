@@ -5,8 +5,9 @@ import sys
 
 from tests.support.commands import run
 from tests.support.paths import ROOT
-from tests.support.promises.interfaces import current_promises
-from tests.support.promises.promise_list import read_promises, read_releases
+from tests.support.promises.interfaces import promises_to_record
+from tests.support.promises.promise_list import read_promises
+from tests.support.promises.releases import read_releases
 from vswitchctl import __version__
 
 
@@ -14,7 +15,7 @@ def test_a_recorded_release_has_the_same_files_and_features_as_the_last_release(
     folder = tmp_path / "v9"
     run(sys.executable, "-m", "tests.compat.record", str(folder))
     assert read_releases(tmp_path) == {"v9": __version__}
-    assert read_promises(tmp_path) == dict.fromkeys(current_promises(), "v9")
+    assert read_promises(tmp_path) == promises_to_record()
     released = ROOT / "tests/compat/0.2.0"
     assert {path.name for path in released.iterdir()} <= {path.name for path in folder.iterdir()}
     shop = json.loads((folder / "show-shop.json").read_text())

@@ -1,1 +1,1 @@
-"""Lists what the code promises, and compares that with the promises of the releases in `tests/compat`."""
+"""Lists what the manual promises, and compares the code with the promises of the previous release."""

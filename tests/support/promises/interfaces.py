@@ -1,9 +1,13 @@
-"""Lists the promises that the current code makes."""
+"""Lists the promises of the current code.
+
+The reference pages are generated from the same commands, routes, keys, settings and metrics. For the fields
+of the API, the manual refers to the OpenAPI document.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from importlib import import_module
+from functools import cache
 from types import ModuleType
 from typing import Any
 
@@ -11,7 +15,8 @@ import typer.main
 from pydantic import BaseModel
 
 from tests.support.promises.promise_list import EXISTS, Promise, requires_only
-from tests.support.promises.python_names import MODULES, module_promises
+from tests.support.promises.python_names import shown_python_promises
+from tests.support.promises.schemas import Found, Schema, find_objects
 from vswitchctl.api.app import create_app
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
@@ -20,11 +25,16 @@ from vswitchctl.settings import PREFIX, Settings
 from vswitchctl.topology.schema import json_schema
 
 
+@cache
+def current_openapi() -> Schema:
+    return create_app(None, None).openapi()  # type: ignore[arg-type]
+
+
 def current_promises() -> set[Promise]:
-    """Return everything that a release of the current code would promise."""
+    """Return everything that holds for the current code, apart from Python names, which are looked up."""
     promises = {
         *command_promises("vswitchctl", typer.main.get_command(app)),
-        *api_promises(create_app(None, None).openapi()),  # type: ignore[arg-type]
+        *api_promises(current_openapi()),
         *file_promises(json_schema()),
         *setting_promises(Settings),
         *metric_promises(metric_families),
@@ -32,54 +42,89 @@ def current_promises() -> set[Promise]:
     for file in set(FILES.values()):  # The main command loads its subcommands only on demand.
         for name, command in commands_of(file).items():
             promises.update(command_promises(f"vswitchctl {name}", command))
-    for module in MODULES:
-        promises.update(module_promises(import_module(module)))
+    return promises
+
+
+def promises_to_record() -> set[Promise]:
+    """Return what a release promises. A nested object is listed only at the shortest of its paths."""
+    promises = current_promises() | set(shown_python_promises())
+    shortest: dict[str, str] = {}
+    for found in sorted(api_objects(current_openapi()), key=lambda one: (one.path.count("."), one.path)):
+        is_repeated = shortest.setdefault(found.model, found.path) != found.path
+        if is_repeated and "." in found.path:
+            promises.difference_update(field_promises("field", found))
     return promises
 
 
 def command_promises(name: str, command: Any) -> Iterator[Promise]:
-    """Yield each spelling of each parameter and the order of the arguments, also for the subcommands."""
-    params = command.params
-    arguments = [param.name for param in params if param.param_type_name == "argument"]
-    claims = [
-        EXISTS,
-        *(f"parameter {one.name} {word}" for one in params for word in (*one.opts, *one.secondary_opts)),
-        *(f"argument {position} {argument}" for position, argument in enumerate(arguments, 1)),
-        requires_only(param.name for param in params if param.required),
-    ]
-    yield from (Promise("command", name, claim) for claim in claims)
+    """Yield each spelling of each option and the order of the arguments, also for the subcommands."""
+    claims, required = [EXISTS], []
+    position = 0
+    for param in command.params:
+        if param.param_type_name == "argument":
+            position += 1
+            shown_as = param.human_readable_name.upper().strip("[].")
+            claims.append(f"argument {position} {shown_as}")
+        else:
+            shown_as = param.opts[0]
+            claims += [f"option {word}" for word in (*param.opts, *param.secondary_opts)]
+        if param.required:
+            required.append(shown_as)
+    yield from (Promise("command", name, claim) for claim in (*claims, requires_only(required)))
     for word, subcommand in getattr(command, "commands", {}).items():
         yield from command_promises(f"{name} {word}", subcommand)
 
 
-def api_promises(openapi: dict[str, Any]) -> Iterator[Promise]:
+def api_promises(openapi: Schema) -> Iterator[Promise]:
     """Yield the routes with their parameters and success codes, and the fields of the bodies."""
+    for route, operation in _operations(openapi):
+        parameters = {f"{one['in']}:{one['name']}": one for one in operation.get("parameters", ())}
+        claims = [
+            EXISTS,
+            *(f"parameter {name}" for name in parameters),
+            *(f"status {code}" for code in operation["responses"] if code < "3"),
+            requires_only(name for name, one in parameters.items() if one.get("required")),
+        ]
+        yield from (Promise("route", route, claim) for claim in claims)
+    for found in api_objects(openapi):
+        yield from field_promises("field", found)
+
+
+def api_objects(openapi: Schema) -> Iterator[Found]:
+    """Yield the objects in requests and replies. All routes have the same errors, which share one path."""
+    models = openapi["components"]["schemas"]
+    for route, operation in _operations(openapi):
+        bodies = [(f"{route} request", operation.get("requestBody", {}))]
+        for code, response in operation["responses"].items():
+            bodies.append((f"{route} reply" if code < "3" else "error", response))
+        for path, body in bodies:
+            for content in body.get("content", {}).values():
+                yield from find_objects(content.get("schema", {}), models, path)
+
+
+def _operations(openapi: Schema) -> Iterator[tuple[str, Schema]]:
     for path, operations in openapi["paths"].items():
         for method, operation in operations.items():
-            parameters = {f"{one['in']}:{one['name']}": one for one in operation.get("parameters", ())}
-            claims = [
-                EXISTS,
-                *(f"parameter {name}" for name in parameters),
-                *(f"status {code}" for code in operation["responses"] if code < "3"),
-                requires_only(name for name, one in parameters.items() if one.get("required")),
-            ]
-            yield from (Promise("route", f"{method.upper()} {path}", claim) for claim in claims)
-    for name, schema in openapi["components"]["schemas"].items():
-        yield Promise("body", name, EXISTS)
-        yield from (Promise("body", name, f"field {field}") for field in schema.get("properties", ()))
+            yield f"{method.upper()} {path}", operation
 
 
-def file_promises(schema: dict[str, Any]) -> Iterator[Promise]:
-    """Yield the keys of each model of the topology file. The top level has the name `Topology`."""
-    for name, model in [("Topology", schema), *schema["$defs"].items()]:
-        keys = (f"key {key}" for key in model.get("properties", ()))
-        for claim in (EXISTS, *keys, requires_only(model.get("required", ()))):
-            yield Promise("file", name, claim)
+def file_objects(schema: Schema) -> Iterator[Found]:
+    return find_objects(schema, schema["$defs"], "topology", ("Topology",))
+
+
+def file_promises(schema: Schema) -> Iterator[Promise]:
+    for found in file_objects(schema):
+        yield from field_promises("key", found)
+        yield Promise("key", found.path, requires_only(found.schema.get("required", ())))
+
+
+def field_promises(kind: str, found: Found) -> list[Promise]:
+    return [Promise(kind, f"{found.path}.{field}", EXISTS) for field in found.fields]
 
 
 def setting_promises(settings: type[BaseModel]) -> Iterator[Promise]:
     for name in settings.model_fields:
-        yield Promise("setting", f"{PREFIX}{name.upper()}", EXISTS)
+        yield Promise("setting", name, f"variable {PREFIX}{name.upper()}")
 
 
 def metric_promises(module: ModuleType) -> Iterator[Promise]:

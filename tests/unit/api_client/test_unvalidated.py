@@ -18,7 +18,9 @@ import yaml
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
-from tests.support.promises.promise_list import NEXT_RELEASE, Promise, read_promises
+from tests.support.promises.comparison import released_fields
+from tests.support.promises.interfaces import api_objects, current_openapi
+from tests.support.promises.promise_list import read_promises
 from vswitchctl.api_client.client import Client
 from vswitchctl.api_client.transport import YamlFile
 from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
@@ -28,7 +30,7 @@ from vswitchctl.cli.common.output import console
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView
-from vswitchctl.model.views.plan import DeclaredPlan, FlowCount, PlanView
+from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.settings import Settings
 
@@ -212,27 +214,17 @@ def test_older_replies_get_defaults_and_only_rate_limits_are_retried(
         client.plan(FILE)
 
 
-def test_a_plan_of_the_previous_release_gets_its_nested_defaults(tmp_path: Path, answer: list[bytes]) -> None:
-    plan = PlanView(topology="web", generation=1, changes=(), declared=DeclaredPlan(changes=()))
-    older = plan.model_dump_json(exclude={"declared": {"is_handover"}}).encode()
-    answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
-    assert Client(tmp_path / "s", validate=False).plan(FILE).declared.is_handover is False
-
-
-@pytest.mark.parametrize("view", [PlanView, OperationView])
-def test_the_client_knows_each_field_that_the_previous_release_lacks(view: type[Any]) -> None:
+@pytest.mark.parametrize(("view", "required"), [(PlanView, PLAN_FIELDS), (OperationView, OPERATION_FIELDS)])
+def test_the_client_knows_each_field_that_the_previous_release_lacks(
+    view: type[Any], required: set[str]
+) -> None:
     """Without pydantic, a missing field crashes `apply`, so `Client` must recognize such a reply."""
-    recognized = {
-        ("DeclaredPlan", "is_handover"),
-        ("ImpactLine", "new_subnet"),
-        ("TrafficChange", "new_subnet"),
-        ("TrafficChange", "ports"),
-    }
-    released = {promise for promise, release in read_promises().items() if release != NEXT_RELEASE}
+    released = released_fields("field", api_objects(current_openapi()), read_promises())
     schema = view.model_json_schema(mode="serialization")
     for name, body in {view.__name__: schema, **schema["$defs"]}.items():
         for field in body.get("properties", ()):
-            assert Promise("body", name, f"field {field}") in released or (name, field) in recognized
+            is_required_by_client = name == view.__name__ and field in required
+            assert (name, field) in released or is_required_by_client
 
 
 @pytest.mark.parametrize("said", [b"", b"220 mail at your service\r\n", b"HTTP/1.1 200 OK\r\nServer: x"])
