@@ -44,3 +44,36 @@ def test_a_plan_names_a_removed_acl_and_the_traffic_that_it_admits(stack: Stack,
     stack.apply(file)
     assert pings("web1", "10.1.0.12")
     assert "lost   all traffic except tcp 5432" in stack.cli("rollback", "shop", "--yes")
+
+
+def test_withdrawing_the_last_permission_opens_nothing_unless_an_earlier_state_returns(
+    stack: Stack, tmp_path: Path
+) -> None:
+    file = tmp_path / "shop.yaml"
+    backup = str(tmp_path / "backup.db")
+    both_ways = CLOSED.replace("[5432]}", "[5432]}, {direction: out, action: allow}")
+    emptied = CLOSED.replace("direction: in", "direction: out")
+    file.write_text(emptied)
+    stack.apply(file)
+    stack.cli("db", "backup", backup)
+    file.write_text(both_ways)
+    stack.apply(file)
+
+    file.write_text(emptied)
+    acl = ("acl", "set", "shop", "postgres", str(file))
+    for command in (("plan", str(file)), ("apply", str(file), "--yes"), (*acl, "--dry-run"), acl):
+        done = stack.call(*command)
+        assert done.returncode == 1 and "no inbound rule would remain for db1:eth0" in done.stderr, done
+    with stack.http() as http:
+        reply = http.put("/topologies/shop/acls/postgres", json=[{"direction": "out", "action": "allow"}])
+    assert reply.is_client_error and "no inbound rule would remain" in reply.text
+    assert not pings("web1", "10.1.0.12")
+
+    assert "the default deny ends" in stack.cli("rollback", "shop", "--yes")
+    assert pings("web1", "10.1.0.12")
+
+    stack.cli("destroy", "shop", "--yes")
+    file.write_text(CLOSED.replace("postgres", "other"))
+    stack.apply(file)
+    said = stack.call("db", "restore", backup).stderr
+    assert "gained all traffic except tcp 5432" in said and "unknown" not in said, said

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import yaml
 from playwright.sync_api import Browser, expect
 
 from tests.support.browser import FAILED_REQUEST, assert_accessible, rows, show
@@ -92,6 +93,48 @@ def test_rules_are_added_moved_changed_and_deleted(open_office: OpenOffice) -> N
     change_with_button(page, "Delete rule 2 of ACL postgres")
     office.expect_export((ssh, ""))
     office.wait_until_closed("app", DATABASE, 22)
+
+
+@pytest.mark.parametrize(("answer", "action"), [("closed", "deny"), ("open", "allow")])
+def test_deleting_the_last_rule_asks_whether_its_direction_is_open(
+    open_office: OpenOffice, answer: str, action: str
+) -> None:
+    ssh = POSTGRES_RULE.replace("5432", "22")
+    office = open_office((POSTGRES_RULE, ssh))
+    page = office.page
+    office.wait_until_open("app", DATABASE, 22)
+    show(page, "acls")
+    button(page, "Delete rule 1 of ACL postgres").click()
+    expect(field(page, "All inbound traffic")).to_have_accessible_description(re.compile("db1:eth0"))
+    button(page, "Preview the changes").click()
+    expect(field(page, "All inbound traffic")).to_be_focused()
+    assert_accessible(page)
+    submit_form(page, {"All inbound traffic": answer})
+    office.expect_export((ssh, f"    - {{direction: in, action: {action}}}\n"))
+    wait = office.wait_until_open if answer == "open" else office.wait_until_closed
+    wait("app", DATABASE, 22)
+    wait("app", DATABASE, 23)
+
+
+def test_turning_the_last_rule_around_asks_too(open_office: OpenOffice) -> None:
+    office = open_office()
+    show(office.page, "acls")
+    answers = {"Direction": "outbound", "All inbound traffic": "closed"}
+    change_with_form(office.page, "Change rule 1 of ACL postgres", answers)
+    turned = POSTGRES_RULE.replace("direction: in", "direction: out")
+    office.expect_export((POSTGRES_RULE, turned + "    - {direction: in, action: deny}\n"))
+
+
+def test_a_port_group_that_gives_up_its_last_inbound_rule_asks_too(open_office: OpenOffice) -> None:
+    egress = "  egress: [{direction: out, action: allow}]\n"
+    groups = "    libvirt: true\n    portgroups: {default: {acls: [postgres, egress]}}\n"
+    office = open_office((POSTGRES_RULE, POSTGRES_RULE + egress), ("    dhcp:", groups + "    dhcp:"))
+    show(office.page, "network/office/web")
+    answers = {"postgres": False, "All inbound traffic": "closed"}
+    change_with_form(office.page, "Change port group web/default", answers)
+    exported = yaml.safe_load(office.run("vswitchctl export office"))
+    assert exported["networks"]["web"]["portgroups"]["default"]["acls"] == ["egress", "default-rest"]
+    assert exported["acls"]["default-rest"] == [{"direction": "in", "action": "deny"}]
 
 
 def test_the_default_deny_counts_what_no_rule_allows(open_office: OpenOffice) -> None:

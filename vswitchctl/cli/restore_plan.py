@@ -110,16 +110,20 @@ def _show_topology(
     after = restored.decode(name)
     if name not in current.names:
         print_lines([f"Topology '{name}' is only in the backup:"], err=True)
-        _show(client.plan(_as_document(after)), verbose)
+        _show(_plan(client, after), verbose)
         return
     before = current.decode(name)
     if before.topology == after.topology:
         print_lines([f"Topology '{name}' is declared in the backup as it is now."], err=True)
     else:
         print_lines([f"Topology '{name}' differs in the backup:"], err=True)
-        _show(client.plan(_as_document(after)), verbose)
+        _show(_plan(client, after), verbose)
     for warning in _unplanned_effects(before, after):
         warning_line(warning)
+
+
+def _plan(client: Client, stored: Stored) -> PlanView:
+    return client.one("POST", "/topologies:plan", PlanView, _as_document(stored), from_backup=True)
 
 
 def _as_document(stored: Stored) -> TopologyDocument:

@@ -10,7 +10,7 @@ from tests.support.soak.checks import await_convergence
 from tests.support.soak.documents import HOSTS, MAIN, MEMBERS
 from tests.support.soak.site import Site
 from tests.support.soak.steps import scenario
-from tests.support.soak.writes import Write
+from tests.support.soak.writes import ALLOW_OUT, Write
 
 ADDRESS_OFFSET = 256
 """The new address is so much higher than the original, and is therefore still in the management network."""
@@ -34,5 +34,7 @@ def _move(site: Site, name: str, addresses: Mapping[str, str]) -> None:
     for member in MEMBERS:
         assert raft_addresses(site.lab, member) == sorted(addresses[other] for other in MEMBERS)
     rule = {"direction": "in", "action": "allow", "description": site.generate.label()}
-    site.insist(Write(MAIN, "acls", "red-acl0", [rule], "allow"), site.hosts[site.rng.choice(MEMBERS)])
+    site.insist(
+        Write(MAIN, "acls", "red-acl0", [rule, ALLOW_OUT], "allow"), site.hosts[site.rng.choice(MEMBERS)]
+    )
     await_convergence(site)

@@ -16,7 +16,7 @@ from tests.support.soak.documents import MAIN, MEMBERS, namespace, repair
 from tests.support.soak.hosts import Host
 from tests.support.soak.site import Site
 from tests.support.soak.steps import scenario
-from tests.support.soak.writes import Write
+from tests.support.soak.writes import ALLOW_OUT, Write
 from tests.support.waiting import PATIENCE, until
 
 ELECTION_TIMEOUT = 1.0
@@ -31,7 +31,7 @@ POLL_INTERVAL = 0.005
 
 def _acl_write(site: Site, action: str) -> Write:
     rule = {"direction": "in", "action": action, "description": site.generate.label()}
-    return Write(MAIN, "acls", "red-acl0", [rule], action)
+    return Write(MAIN, "acls", "red-acl0", [rule, ALLOW_OUT], action)
 
 
 @scenario()

@@ -15,6 +15,9 @@ from tests.support.soak.hosts import NO_REPLY, NOT_SENT, Host, Reply
 IMPOSSIBLE = "the write cannot succeed"
 """`Write.applied_to` returns this text instead of a document."""
 
+ALLOW_OUT = {"direction": "out", "action": "allow"}
+"""A write that replaces a random ACL needs this rule, because it must not leave a direction without rules."""
+
 
 class Outcome(StrEnum):
     ACKNOWLEDGED = "acknowledged"

@@ -30,7 +30,11 @@ def plan_policy_change(
     if change.value is not None:
         sources |= change.sources
     changed = stored.model_copy(update={"topology": change.applied(stored.topology), "sources": sources})
-    return client.plan(changed, impact=impact, brief=not impact)
+    if not impact:
+        return client.plan(changed, brief=True)
+    # An exact document that equals an earlier generation would pass as a rollback, unlike the change itself.
+    plan = client.plan(changed.model_copy(update={"exact": False}), impact=True)
+    return plan.model_copy(update={"undone": ()})
 
 
 def plan_current_policy(client: Client, topology: str, change: PolicyChange) -> PlanView:

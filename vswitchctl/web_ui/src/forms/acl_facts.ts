@@ -62,6 +62,24 @@ export function describeRule(rule: Rule): string {
   return words.filter((word) => word !== "").join(" ") + (description ? ` · ${description}` : "");
 }
 
+/**
+ * Ask whether a direction that loses its last rule is open or closed, and return the rule that says so.
+ * Nothing is asked if the `removed` rules only blocked all traffic, because their removal is clear enough.
+ */
+export function askDefaultRule(form: Form, direction: Direction, removed: Rule[], users: string) {
+  if (removed.every(({ action }) => action !== "allow") && removed.some(matchesAll)) return undefined;
+  const action = form.ask(`default ${direction}`, {
+    label: `All ${direction}bound traffic`,
+    choices: [
+      { value: "deny", label: "closed" },
+      { value: "allow", label: "open" },
+    ],
+    hint: `No ${direction}bound rule remains for ${users}. Your choice is added as a rule.`,
+    isRequired: true,
+  });
+  return { direction, action };
+}
+
 /** Check whether a rule matches every packet of its direction. */
 export function matchesAll(rule: Rule): boolean {
   return (

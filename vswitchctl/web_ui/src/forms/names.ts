@@ -41,3 +41,10 @@ export function listSome(names: string[]): string {
   const shown = hidden > 1 ? [...names.slice(0, MAX_LISTED_NAMES), `${hidden} more`] : names;
   return new Intl.ListFormat("en-GB").format(shown);
 }
+
+export function unusedName(wish: string, taken: string[], limit = Infinity): string {
+  let name = wish.slice(0, limit);
+  for (let number = 2; taken.includes(name); number++)
+    name = wish.slice(0, limit - String(number).length) + number;
+  return name;
+}

@@ -4,19 +4,12 @@ import type { FileEdit } from "../editor/files";
 import { asList, type KeyPath, valueAt } from "../editor/yaml_values";
 import { peerKey, rulesOf, usersOf } from "./acl_facts";
 import type { Entry, Form, Subject } from "./form";
-import { namesOf } from "./names";
+import { namesOf, unusedName } from "./names";
 
 /** IFNAMSIZ of Linux, without the final zero. */
 const MAX_DEVICE_NAME = 15;
 
 const keysAt = (data: unknown, path: KeyPath) => namesOf(valueAt(data, path) as object);
-
-function unusedName(wish: string, taken: string[], limit = Infinity): string {
-  let name = wish.slice(0, limit);
-  for (let number = 2; taken.includes(name); number++)
-    name = wish.slice(0, limit - String(number).length) + number;
-  return name;
-}
 
 /** Return the devices of the host ports that have the key `bridge`, which links each of their devices. */
 function hostDevices({ written }: Subject) {

@@ -1,9 +1,10 @@
 /** The forms that add, change and delete a port group. */
 
 import type { FileEdit } from "../editor/files";
-import { valueAt } from "../editor/yaml_values";
+import { asList, valueAt } from "../editor/yaml_values";
+import { askDefaultRule, hasRules, rulesOf } from "./acl_facts";
 import { Entry, type FormFunction, splitList, WORDS } from "./form";
-import { listSome, namesOf } from "./names";
+import { listSome, namesOf, unusedName } from "./names";
 
 const pathOf = (network: string, name: string) => ["networks", network, "portgroups", name];
 
@@ -12,21 +13,39 @@ function describeChosenAcls(chosen: string[]): string {
   return chosen.length > 1 ? `They are checked in the order ${chosen.join(", ")}.` : "";
 }
 
+/** Give the group a further ACL for the directions whose last rules were in the ACLs that it no longer has. */
+function replaceLastRules(group: Entry, chosen: string[]): FileEdit[] {
+  const { form } = group;
+  const { subject } = form;
+  const formerRules = (asList(group.get("acls")) as string[]).flatMap((acl) => rulesOf(subject, acl));
+  const rules = (["in", "out"] as const).flatMap((direction) => {
+    const removed = formerRules.filter((rule) => rule.direction === direction);
+    if (!removed.length || chosen.some((acl) => hasRules(subject, acl, direction))) return [];
+    return askDefaultRule(form, direction, removed, "this port group") ?? [];
+  });
+  if (!rules.length) return [];
+  const name = unusedName(`${group.path.at(-1)}-rest`, namesOf(subject.topology.acls));
+  group.set("acls", [...chosen, name]);
+  return [{ op: "add", path: ["acls", name], value: rules }];
+}
+
 function askSettings(group: Entry): FileEdit[] {
   const { form } = group;
   const { acls, qos } = form.subject.topology;
+  const newAcl: FileEdit[] = [];
   if (namesOf(acls).length) {
     const chosen = splitList(
       group.ask("acls", { label: "ACLs", control: "checkboxes", choices: namesOf(acls) }, WORDS),
     );
     form.fields.at(-1)!.hint = describeChosenAcls(chosen);
+    if (chosen.length) newAcl.push(...replaceLastRules(group, chosen));
   }
   if (namesOf(qos).length)
     group.ask("qos", { label: "QoS profile", choices: [{ value: "", label: "none" }, ...namesOf(qos)] });
   group.askFlag("port_security", { label: "Drop packets with a forged source (port security)" }, true);
   group.askFlag("audit", { label: "Only record what the ACLs would block (audit mode)" });
   group.askDescription();
-  return group.edits();
+  return [...newAcl, ...group.edits()];
 }
 
 export const addPortGroup =

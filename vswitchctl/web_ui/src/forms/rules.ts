@@ -2,6 +2,7 @@
 
 import type { FileEdit } from "../editor/files";
 import {
+  askDefaultRule,
   describeRule,
   type Direction,
   hasRules,
@@ -10,6 +11,7 @@ import {
   peerKey,
   type Rule,
   rulesOf,
+  type User,
   usersOf,
   warnOfSharing,
 } from "./acl_facts";
@@ -87,24 +89,40 @@ function askPosition(form: Form, others: Rule[], initial: number): number {
   return Number(form.ask("position", { label: "Position", choices, initial: String(initial), hint }));
 }
 
-/** Warn of the users that get their first rule of a direction or lose their last, which changes the default. */
-function warnOfDefault(form: Form, acl: string, others: Rule[], before?: Direction, after?: Direction): void {
-  const { subject, warnings } = form;
-  function affectedUsers(direction?: Direction): string {
-    if (!direction || before === after || others.some((rule) => rule.direction === direction)) return "";
-    const restricts = (other: string) => other !== acl && hasRules(subject, other, direction);
-    return listUsers(usersOf(subject, acl).filter(({ acls }) => !acls.some(restricts)));
-  }
-  const closed = affectedUsers(after);
-  const opened = affectedUsers(before);
+/** Return the users of an ACL that have no rule for a direction in any other ACL. */
+function dependentUsers({ subject }: Form, acl: string, direction: Direction): User[] {
+  const restricts = (other: string) => other !== acl && hasRules(subject, other, direction);
+  return usersOf(subject, acl).filter(({ acls }) => !acls.some(restricts));
+}
+
+/** Warn of the users that get their first rule of a direction, which begins the default deny. */
+function warnOfFirstRule(form: Form, acl: string, others: Rule[], direction: Direction): void {
+  if (others.some((rule) => rule.direction === direction)) return;
+  const closed = listUsers(dependentUsers(form, acl, direction));
   if (closed)
-    warnings.push(
-      `This is the first ${after}bound rule of ACL ${acl}, which then denies all other ${after}bound traffic for ${closed}.`,
+    form.warnings.push(
+      `This is the first ${direction}bound rule of ACL ${acl}, which then denies all other ${direction}bound traffic for ${closed}.`,
     );
-  if (opened)
-    warnings.push(
-      `ACL ${acl} loses its last ${before}bound rule, so all ${before}bound traffic is then allowed for ${opened}.`,
+}
+
+/** Return the edits that say whether a direction is open or closed, if `lost` was its last rule for some user. */
+function replaceLastRule(form: Form, acl: string, others: Rule[], lost: Rule): FileEdit[] {
+  const { subject } = form;
+  const { direction } = lost;
+  if (others.some((rule) => rule.direction === direction)) return [];
+  const users = listUsers(dependentUsers(form, acl, direction));
+  const value = users && askDefaultRule(form, direction, [lost], users);
+  if (!value) return [];
+  const overruled = usersOf(subject, acl).filter(({ acls }) =>
+    acls.slice(acls.indexOf(acl) + 1).some((later) => hasRules(subject, later, direction)),
+  );
+  if (overruled.length)
+    throw new Error(
+      `This is the last ${direction}bound rule for ${users}. A rule for all traffic cannot take its place, ` +
+        `because it would hide the later ACLs of ${listUsers(overruled)}. ` +
+        `First give ${users} a further ACL that denies or allows all ${direction}bound traffic.`,
     );
+  return [{ op: "insert", path: ["acls", acl], index: others.length + 1, value }];
 }
 
 /** Name the users of an ACL. Every change of a shared ACL gets a warning, which the review repeats. */
@@ -130,7 +148,7 @@ export const addRule =
     const rule = new Entry(form, ["acls", acl, others.length]);
     const { direction, action } = askRule(rule);
     rule.placeAt(askPosition(form, others, defaultIndex(others, direction, action)));
-    warnOfDefault(form, acl, others, undefined, direction);
+    warnOfFirstRule(form, acl, others, direction);
     return rule.edits();
   };
 
@@ -139,17 +157,20 @@ function findRule(form: Form, acl: string, number: number) {
   const rule = form.existing(["acls", acl, number - 1], `Rule ${number} of ACL ${acl}`);
   const others = rulesOf(form.subject, acl).toSpliced(number - 1, 1);
   introduce(form, acl);
-  return { rule, others, direction: rule.get("direction") as Direction };
+  return { rule, others, stored: rulesOf(form.subject, acl)[number - 1] };
 }
 
 export const changeRule =
   (acl: string, number: number): FormFunction =>
   (form) => {
-    const { rule, others, direction } = findRule(form, acl, number);
-    warnOfDefault(form, acl, others, direction, askRule(rule).direction);
+    const { rule, others, stored } = findRule(form, acl, number);
+    const { direction } = askRule(rule);
     const index = askPosition(form, others, number - 1);
+    const isTurned = direction !== stored.direction;
+    if (isTurned) warnOfFirstRule(form, acl, others, direction);
+    const replacement = isTurned ? replaceLastRule(form, acl, others, stored) : [];
     const move: FileEdit[] = index === number - 1 ? [] : [{ op: "move", path: rule.path, index }];
-    const edits = [...rule.edits(), ...move];
+    const edits = [...rule.edits(), ...move, ...replacement];
     rule.placeAt(index);
     return edits;
   };
@@ -161,8 +182,8 @@ export const moveRule =
 export const deleteRule =
   (acl: string, number: number): FormFunction =>
   (form) => {
-    const { rule, others, direction } = findRule(form, acl, number);
-    warnOfDefault(form, acl, others, direction);
+    const { rule, others, stored } = findRule(form, acl, number);
+    const replacement = replaceLastRule(form, acl, others, stored);
     const isUnused = !others.length && !usersOf(form.subject, acl).length;
-    return [{ op: "remove", path: isUnused ? ["acls", acl] : rule.path }];
+    return [...replacement, { op: "remove", path: isUnused ? ["acls", acl] : rule.path }];
   };
