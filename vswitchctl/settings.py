@@ -297,8 +297,7 @@ class Settings(BaseModel):
         description=(
             "Whether NAT and ACLs let the data transfers of FTP and TFTP follow their control connections: "
             "auto, on or off. With auto, the helpers are off only on the userspace datapath of an Open "
-            "vSwitch without the fix for CVE-2026-34956, unless the host was upgraded from release 0.12.0 or "
-            "older. Default: auto."
+            "vSwitch without the fix for CVE-2026-34956. Default: auto."
         ),
     )
     libvirt_uris: str = Field(

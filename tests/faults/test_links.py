@@ -65,7 +65,7 @@ def detour(name, inject, repair, words):
         repair,
         works=reaches("near", "10.1.0.2"),
         breaks=False,
-        kind="tunnel",
+        kind="link",
         host="hv2",
         words=(*words, "takes other links"),
         working_paths=(TO_FAR,),

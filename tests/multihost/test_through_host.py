@@ -22,6 +22,7 @@ from tests.support.scenarios.rented_server import FAR4, PEER, datagrams_that_arr
 pytestmark = pytest.mark.both_datapaths
 
 HOSTS = "hv1", "hv2", "hv3"
+RELEASE_TABLE = "from vswitchctl.daemon.launch import release_exit_table; release_exit_table()"
 
 
 def test_connections_survive_migrations_and_the_hosts_stay_closed(tmp_path):
@@ -39,7 +40,7 @@ def test_connections_survive_migrations_and_the_hosts_stay_closed(tmp_path):
         flows = lab.run("hv1", "vswitchctl", "flows", "out-hv1", "--table", "exit_guard")
         assert cluster_address.partition(":")[0] in flows
         lab.ok("fail", "daemon", "hv1")
-        lab.run("hv1", sys.executable, "-m", "vswitchctl.cli.uninstall", "release-table")
+        lab.run("hv1", sys.executable, "-c", RELEASE_TABLE)
         lab.run("hv1", "nft", "flush", "ruleset")
         assert "exit" not in lab.run("hv1", "nft", "list", "tables")
         check_hosts_are_closed(lab, HOSTS, "hv3")

@@ -19,7 +19,6 @@ from vswitchctl.changes.rollback_deadlines import RollbackDeadlines
 from vswitchctl.cluster.backups import record as backups
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.daemon.host_name import NameKeeper
-from vswitchctl.drivers import helper_default
 from vswitchctl.drivers.netlink import link_state
 from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
 from vswitchctl.drivers.processes import program_files, restart_log
@@ -91,11 +90,6 @@ SAMPLES = {
         lambda path: NameKeeper(settings_for(path)).passed(PASS, PASS, None),
         lambda path: dict(read_saved_name(path) or {}),
         {"name": "hv1", "is_kept": True},
-    ),
-    "helpers": Sample(
-        lambda path: helper_default.record_helper_default(path, lambda: True),
-        lambda path: helper_default._file(path).read(),
-        "kept",
     ),
     "uplinks": Sample(
         lambda path: link_state.UplinkDevices(path / "uplinks.json").take(["lo"]),

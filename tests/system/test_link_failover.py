@@ -185,8 +185,8 @@ def test_a_silent_link_is_reported_and_traced_truthfully(stack, tmp_path, has_ev
     apply(stack, fabric(leaf_spine("veth"), LEAVES), tmp_path)
     with dropping(devices("l1", "s1")):
         until(lambda: has_event("link.down", "link l1--s1 has failed"), "the event is recorded")
-        for kind in ("link", "tunnel"):
-            assert [view["kind"] for view in stack.get(f"/health?kind={kind}")] == [kind]
+        assert [view["kind"] for view in stack.get("/health?kind=link")] == ["link"]
+        assert stack.get("/health?kind=tunnel") == []
         assert "s2" in stack.cli("trace", "at-l1", "at-l2")
         stack.cli("verify", NAME)
         with dropping(devices("l2", "s2")):

@@ -11,7 +11,6 @@ from tests.support.daemon.stack import Stack
 from tests.support.scenarios import nat_protocols as nat
 from tests.support.scenarios.nat import FAR
 from tests.support.waiting import until
-from vswitchctl.drivers.helper_default import FILE_NAME
 
 pytestmark = pytest.mark.userspace_only
 
@@ -39,13 +38,12 @@ def trace_note(stack: Stack, source: str, to: str, *options: str) -> str:
     return stack.json("trace", source, to, *options)["forth"]["note"]
 
 
-def test_the_helpers_follow_the_setting_the_release_and_the_age_of_the_host(
+def test_the_helpers_follow_the_setting_and_the_release_of_the_switch(
     fresh_stack: Stack, tmp_path: Path
 ) -> None:
     stack = fresh_stack
     restart(stack, "auto")
     with nat.applied(stack, tmp_path):
-        restart(stack, "auto")  # A host with a topology must not pass for an upgraded one.
         assert not has_helpers(stack)
         with nat.ftp_session(nat.OPEN, "far", FAR) as (commands, replies):
             commands.sendall(b"PORT 10,1,0,14,78,32\r\n")
@@ -62,20 +60,17 @@ def test_the_helpers_follow_the_setting_the_release_and_the_age_of_the_host(
         assert has_helpers(stack)
         assert not findings(stack)
 
-        (stack.state_dir / FILE_NAME).unlink()  # Release 0.12.0 leaves the same state without this file.
-        for _ in range(2):
-            restart(stack, "auto")
-            assert [finding["level"] for finding in findings(stack)] == ["warning"]
-        assert "CVE-2026-34956" in stack.call("status").stdout
+        (stack.state_dir / "intent.db.helpers").write_text('"kept"')  # Release 0.13.0 can leave this file.
+        restart(stack, "auto")
+        assert not has_helpers(stack)
+
+        restart(stack, "on")
+        assert not findings(stack)
         for path in (nat.PATHS["source NAT"], BEHIND_AN_ACL):
             nat.check_ftp(*path)
             nat.check_tftp(*path)
         for _, _, address in (nat.PATHS["source NAT"], nat.PATHS["hairpin"], BEHIND_AN_ACL):
             assert not trace_note(stack, nat.OPEN, address, "--tcp", "21")
-
-        restart(stack, "on")
-        assert has_helpers(stack)
-        assert not findings(stack)
 
         restart(stack, "off")
         assert not has_helpers(stack)

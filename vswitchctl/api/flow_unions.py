@@ -1,6 +1,6 @@
 """List the flows of several bridges or ports, with one query of all hosts for each.
 
-Every name is thus checked like a single one, and hosts of older releases get only queries that they know.
+A host knows only its own bridges and ports, so a misspelt name shows only if all hosts refuse its query.
 """
 
 from __future__ import annotations

@@ -130,7 +130,6 @@ STEPS: dict[str, Callable[[Settings], None]] = {
     "warn-about-vms": warn_about_vms,
     "stop-daemon": stop_daemon,
     "stop-servers": stop_servers,
-    "release-table": lambda _: launch.release_exit_table(),
     "leave-cluster": leave_cluster,
     "delete-networks": delete_networks,
     "return-addresses": return_addresses,

@@ -118,7 +118,7 @@ class Lab:
             if not name.startswith(PREFIX) or name == f"{PREFIX}TIME_SCALE"
         }
         path = os.pathsep.join((str(Path(sys.executable).parent), inherited.get("PATH", os.defpath)))
-        return {**inherited, "PATH": path, **database.environment(plan, host, self.machine(host))}
+        return {**inherited, "PATH": path, **database.environment(plan, host)}
 
     def inside(self, name: str) -> tuple[Machine, dict[str, str]]:
         """Return the container called `name` and the environment for commands that run in it.

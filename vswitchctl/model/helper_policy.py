@@ -6,8 +6,8 @@ from typing import Final, Literal
 
 from vswitchctl.model.document.releases import parse_version
 
-HelperPolicy = Literal["auto", "on", "off", "kept"]
-"""The setting `ftp_helpers`. On a host that was upgraded from release 0.12.0 or older, `auto` is `kept`."""
+HelperPolicy = Literal["auto", "on", "off"]
+"""The setting `ftp_helpers`."""
 
 ADVISORY: Final = "CVE-2026-34956"
 """Crafted FTP commands overflow a buffer in the helper of the userspace datapath."""

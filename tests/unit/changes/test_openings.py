@@ -59,7 +59,7 @@ def test_only_an_opening_is_reported_even_if_the_next_write_closes_it(first_even
         "to db:eth0 at 198.51.100.11. For the details, run: vswitchctl history shop --impact 4"
     )
     assert (event.kind, event.entity) == ("access.opened", "outside")
-    assert event.fields.items() >= {"generation": 4, "operation": "op3", "step": "opened access"}.items()
+    assert event.fields.items() >= {"generation": 4, "operation": "op3"}.items()
 
 
 def test_a_vm_that_may_join_counts_as_exposed(first_event):

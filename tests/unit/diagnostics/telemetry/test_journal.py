@@ -46,12 +46,11 @@ def test_events_are_numbered_and_read_after_a_number() -> None:
     [
         ("", "link.down link.up access.opened"),
         ("link port", "link.down link.up"),
-        ("port", "port.down port.up"),
-        ("port.down operation.step", "port.down operation.step"),
-        ("port.gone", ""),
+        ("link.up access", "link.up access.opened"),
+        ("port operation.step", ""),
     ],
 )
-def test_a_filter_for_a_former_kind_still_gets_its_events(asked: str, received: str) -> None:
+def test_a_filter_gets_only_the_events_of_its_kinds(asked: str, received: str) -> None:
     journal = Journal()
     journal.record_all(NewEvent(EventKind(kind), "") for kind in ("link.down", "link.up", "access.opened"))
     assert all(event.line for event in journal.after(0).events), "another subscriber has cached the JSON"

@@ -11,10 +11,8 @@ from tests.support.samples.nat_pool import POOL
 from tests.support.samples.pipeline_document import lines_of
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
-from vswitchctl.drivers.helper_default import FILE_NAME, read_helper_policy, record_helper_default
 from vswitchctl.model.helper_policy import HelperPolicy, datapaths_without_helpers
 from vswitchctl.model.state.resources import Facts
-from vswitchctl.settings import HOST_NAME_FILE, Settings
 from vswitchctl.topology.load import load_text
 
 
@@ -51,7 +49,6 @@ nodes:
         ("auto", False, "3.1.0", False),
         ("auto", True, "3.1.0", True),
         ("auto", False, "3.7.1", True),
-        ("kept", False, "3.1.0", True),
         ("on", False, "3.1.0", True),
         ("off", False, "4.0.0", False),
         ("off", True, "4.0.0", False),
@@ -71,24 +68,6 @@ def test_each_series_of_open_vswitch_has_its_own_first_fix() -> None:
         assert datapaths_without_helpers("auto", version) == {"netdev"}, version
     for version in ("3.3.9", "3.3.10", "3.4.6", "3.5.4", "3.6.3-1", "3.7.1", "3.7.90", "4.0.0"):
         assert not datapaths_without_helpers("auto", version), version
-
-
-@pytest.mark.parametrize(
-    ("has_name", "has_topologies", "policy"),
-    [(False, False, "auto"), (True, False, "kept"), (False, True, "kept")],
-)
-def test_only_the_first_start_decides_whether_a_host_is_upgraded(
-    tmp_path: Path, has_name: bool, has_topologies: bool, policy: str
-) -> None:
-    if has_name:
-        (tmp_path / HOST_NAME_FILE).touch()
-    record_helper_default(tmp_path, lambda: has_topologies)
-    (tmp_path / HOST_NAME_FILE).touch()
-    record_helper_default(tmp_path, lambda: True)
-    assert read_helper_policy(Settings(state_dir=tmp_path, ftp_helpers="auto")) == policy
-    assert read_helper_policy(Settings(state_dir=tmp_path, ftp_helpers="off")) == "off"
-    (tmp_path / FILE_NAME).write_text("damaged")
-    assert read_helper_policy(Settings(state_dir=tmp_path, ftp_helpers="auto")) == "kept"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ export function nodeId({ topology, entity }: { topology: string; entity: string 
   return name ? `${topology}/${name}` : "";
 }
 
-/** Check whether a fault is that of a link between two bridges. Its kind is "tunnel" for any kind of link. */
+/** Check whether a fault is that of a link between two bridges. That link can be a tunnel. */
 export function isLinkFault({ cause }: { cause: string }): boolean {
   return cause.startsWith("link:");
 }

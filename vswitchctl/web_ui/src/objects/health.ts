@@ -74,7 +74,7 @@ function summarizeComposite(checks: HealthCheck[], risks: HealthCheck[] = []): O
 
 function mayAffect(fault: HealthCheck, node: MapNode): boolean {
   if (fault.topology !== node.topology) return false;
-  if (["uplink", "bond", "vlan", "tunnel"].includes(fault.kind)) {
+  if (["uplink", "bond", "vlan", "tunnel", "link"].includes(fault.kind)) {
     const networks = [...fault.networks, ...fault.blocks.map((block) => block.network)].filter(Boolean);
     return !networks.length || networks.some((network) => node.networks.includes(network));
   }
@@ -99,7 +99,7 @@ export function healthOfNode(node: MapNode): ObjectHealth {
         : !check.name || check.name.split(" to ").every((end) => hostNames.has(end));
     return summarizeComposite(
       allChecks.value.filter(
-        (check) => check.kind === "tunnel" && check.topology === node.topology && isInside(check),
+        (check) => ["tunnel", "link"].includes(check.kind) && check.topology === node.topology && isInside(check),
       ),
     );
   }

@@ -30,18 +30,11 @@ function withoutFolders(sentence: string): string {
 
 export function Path() {
   const parameter = (name: string) => route.value.query.get(name)?.trim() ?? "";
-  // Links of release 0.7 have the form #path/TOPOLOGY/SOURCE/TOPOLOGY/DESTINATION/PROTOCOL/PORT.
-  const parts = route.value.view === "path" ? route.value.parts : [];
-  const endAt = (index: number) =>
-    parts
-      .slice(index, index + 2)
-      .filter(Boolean)
-      .join("/");
   const query = {
-    from: parameter("from") || endAt(0),
-    to: parameter("to") || endAt(2),
-    protocol: parameter("protocol") || parts[4] || "icmp",
-    port: parameter("port") || parts[5] || "",
+    from: parameter("from"),
+    to: parameter("to"),
+    protocol: parameter("protocol") || "icmp",
+    port: parameter("port"),
     address: parameter("address"),
   };
   const key = JSON.stringify(query);
