@@ -6,13 +6,13 @@ from pathlib import Path as FilePath
 
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.graphml import read_graphml
-from vswitchctl.topology.formats.input_files import FORMATS, Format, place_of_file, read_text
+from vswitchctl.topology.formats.input_files import FORMATS, Format, place_of_file, read_file
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.lab_files import is_lab_file
 from vswitchctl.topology.formats.node_link import is_node_link, node_link_data
 from vswitchctl.topology.formats.python_source import run_file
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.loading.marked_data import Source
+from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
 from vswitchctl.topology.validate import Reuse, StandaloneNodes, assemble
 
 
@@ -26,11 +26,23 @@ def load(path: str | FilePath, *, run_python: bool = False) -> Document:
     source = Source(place_of_file(path))
     if path.suffix.lower() == ".py":
         return run_file(path) if run_python else _refuse_python_file(source)
-    text_and_format = read_text(path, source, FORMATS)
-    if text_and_format is None:
+    try:
+        raw, format = read_file(path, source, FORMATS)
+    except Unreadable:
         return assemble(source)
-    text, format = text_and_format
-    return load_text(text, format, source.place.file)
+    return load_bytes(raw, format, source.place.file)
+
+
+def load_bytes(raw: bytes, format: Format, name: str) -> Document:
+    """Load a topology from the content of a file, in any encoding that its format allows."""
+    if format == "graphml":
+        return assemble(read_graphml(raw, name))
+    source = Source(Place(name))
+    try:
+        text = decode(raw, source)
+    except Unreadable:
+        return assemble(source)
+    return load_text(text, format, name)
 
 
 def load_text(text: str, format: Format = "yaml", name: str = "topology") -> Document:

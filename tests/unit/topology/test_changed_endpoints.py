@@ -12,8 +12,7 @@ from tests.support.samples.edited_site import edit_endpoints, edit_lines, site_t
 from vswitchctl.topology.checks.changed_layout import ChangedLayoutCheck
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.load import load_text
-from vswitchctl.topology.loading.edited_file import read_again
+from vswitchctl.topology.load import load_text, load_yaml
 from vswitchctl.topology.loading.marked_data import MarkedDict
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.object_reuse import reuse_unchanged_objects
@@ -33,10 +32,8 @@ def check_edit(text: str, before: str) -> bool:
     if topology is not None:
         assert validate_submitted(topology) == validate(topology), text
     whole = load_text(text)
-    earlier = read_again(before, "topology", last=None).require()
-    assert (
-        read_again(text, "topology", last=None, reuse=partial(reuse_unchanged_objects, old=earlier)) == whole
-    )
+    earlier = load_text(before).require()
+    assert load_yaml(text, "topology", reuse=partial(reuse_unchanged_objects, old=earlier)) == whole
     return whole.topology is not None
 
 

@@ -201,25 +201,29 @@ def test_xml_is_read_in_the_encoding_that_it_declares(tmp_path: Path, encoding: 
     assert load(path).require().nodes["a"].description == "Köln"
 
 
-def test_xml_that_an_editor_saved_as_utf_8_is_read_as_such(tmp_path: Path) -> None:
-    path = tmp_path / "drawn.graphml"
+def test_the_declared_encoding_does_not_apply_to_a_string() -> None:
     keys = f'{KIND}<key id="d" for="node" attr.name="description" attr.type="string"/>'
     text = graphml(
         node("a", '<data key="d">Köln</data>'), keys, '<?xml version="1.0" encoding="ISO-8859-1"?>'
     )
-    path.write_text(text, encoding="utf-8")
-    assert load(path).require().nodes["a"].description == "Köln"
     assert load_text(text, "graphml").require().nodes["a"].description == "Köln"
 
 
 @pytest.mark.parametrize(
-    ("encoding", "message"),
-    [("idna", "unsupported encoding 'idna'"), ("utf-8", "byte 0xf6 is not valid UTF-8")],
+    ("declared", "actual"),
+    [
+        ("idna", "latin-1"),
+        ("klingon", "latin-1"),
+        ("shift_jis", "latin-1"),
+        ("utf-8", "latin-1"),
+        ("utf-8", "utf-16"),
+    ],
 )
-def test_other_encodings_are_refused_by_name(tmp_path: Path, encoding: str, message: str) -> None:
+def test_an_error_names_the_encoding_as_its_cause(tmp_path: Path, declared: str, actual: str) -> None:
     path = tmp_path / "drawn.graphml"
-    path.write_bytes(f'<?xml version="1.0" encoding="{encoding}"?><!-- ö -->'.encode("latin-1"))
-    assert message in load(path).errors[0].message
+    path.write_bytes(f'<?xml version="1.0" encoding="{declared}"?><!-- ö -->'.encode(actual))
+    (error,) = load(path).errors
+    assert "save the file as UTF-8, and declare that encoding" in str(error)
 
 
 @pytest.mark.parametrize(

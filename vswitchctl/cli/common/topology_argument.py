@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from vswitchctl.errors import NotFound, UserError
+from vswitchctl.errors import InvalidTopology, NotFound, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
@@ -98,22 +98,22 @@ def has_history(client: Client, name: str) -> bool:
 def name_in_file(file: Path) -> str:
     """Read the topology's name from a file. Errors elsewhere in a YAML or JSON file are ignored."""
     from vswitchctl.cli.common.document import load_file
-    from vswitchctl.topology.formats.input_files import FORMATS, place_of_file, read_text
-    from vswitchctl.topology.load import load_text
-    from vswitchctl.topology.loading.marked_data import Source
+    from vswitchctl.topology.formats.input_files import FORMATS, place_of_file, read_file
+    from vswitchctl.topology.load import load_bytes
+    from vswitchctl.topology.loading.marked_data import Source, Unreadable, decode
 
     source = Source(place_of_file(file))
     if file.suffix.lower() == ".py" or file.is_dir():
         return load_file(file).require().name
-    content = read_text(file, source, FORMATS)
-    if content is None:
-        # The file is unreadable, so let `load_file` report the reason as an exception.
-        return load_file(file).require().name
-    text, file_format = content
-    name = None if file_format == "graphml" else _declared_name(text, file_format == "json")
-    if name is not None:
-        return name
-    document = load_text(text, file_format, source.place.file)
+    try:
+        raw, file_format = read_file(file, source, FORMATS)
+        if file_format != "graphml":
+            name = _declared_name(decode(raw, source), file_format == "json")
+            if name is not None:
+                return name
+    except Unreadable as error:
+        raise InvalidTopology(tuple(source.findings)) from error
+    document = load_bytes(raw, file_format, source.place.file)
     if document.topology is None:
         first_error = document.errors[0]
         raise UserError(

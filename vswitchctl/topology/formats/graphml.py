@@ -210,10 +210,10 @@ class _Reader(XmlReader):
             vertices.put(identifier, attributes, place)
 
 
-def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
-    """Parse GraphML text into a graph. On failure, report an error and return None."""
+def parse_graphml(content: str | bytes, source: Source) -> AttributedGraph | None:
+    """Parse GraphML into a graph. On failure, report an error and return None."""
     reader = _Reader(source)
-    if not reader.read(text) or not reader.apply_defaults():
+    if not reader.read(content) or not reader.apply_defaults():
         return None
     if reader.graph is None:
         source.error(
@@ -222,12 +222,12 @@ def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
     return reader.graph
 
 
-def read_graphml(text: str, file: str) -> Source:
-    """Parse GraphML text into topology data with line numbers.
+def read_graphml(content: str | bytes, file: str) -> Source:
+    """Parse GraphML into topology data with line numbers.
 
-    The result's `data` is None if the text cannot be read.
+    The result's `data` is None if the document cannot be read.
     """
     source = Source(Place(file))
-    graph = parse_graphml(text, source)
+    graph = parse_graphml(content, source)
     source.data = None if graph is None else topology_data(graph, source)
     return source

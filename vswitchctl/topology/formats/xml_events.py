@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from typing import NoReturn
+from typing import Final, NoReturn
 from xml.parsers import expat
+from xml.parsers.expat import errors
 
-from vswitchctl.topology.loading.marked_data import MAX_NODES, Place, Source, Unreadable, require_text
+from vswitchctl.topology.loading.marked_data import MAX_NODES, Place, Source, Unreadable, require_size
+
+_SAVE_AS_UTF8: Final = "save the file as UTF-8, and declare that encoding in its first line"
 
 
 class XmlReader:
@@ -23,8 +26,7 @@ class XmlReader:
 
     def __init__(self, source: Source) -> None:
         self.source = source
-        # Override the XML file's declared encoding, because the text is always passed to expat as UTF-8.
-        self.parser = expat.ParserCreate("utf-8", namespace_separator=" ")
+        self.parser = expat.ParserCreate(namespace_separator=" ")
         self.parser.StartElementHandler = self._start
         self.parser.EndElementHandler = lambda name: self.end(_without_namespace(name))
         self.parser.StartDoctypeDeclHandler = self._reject_doctype
@@ -36,19 +38,32 @@ class XmlReader:
     def end(self, element: str) -> None:
         """Handle an end tag."""
 
-    def read(self, text: str) -> bool:
-        """Parse the XML text and return True. If parsing fails, report an error and return False."""
+    def read(self, content: str | bytes) -> bool:
+        """Parse a document and return True. If parsing fails, report an error and return False."""
         try:
-            require_text(text, self.source)
-            self.parser.Parse(text.encode(), True)
+            require_size(content, self.source)
+            self.parser.Parse(content, True)
             return True
         except Unreadable:
             return False
-        except expat.ExpatError as error:
-            message = f"the file is not valid XML: {expat.ErrorString(error.code)}"
-            remedy = f"correct this line, or export the graph again in {self.format} format"
-            self.source.error(error.lineno, (), message, remedy)
+        except expat.ExpatError:
+            self._report_error()
             return False
+        except (LookupError, ValueError):
+            # pyexpat raises these for an encoding that it does not know, or that has multi-byte characters.
+            if self.elements:
+                raise
+            self._report_error()
+            return False
+
+    def _report_error(self) -> None:
+        reason = expat.ErrorString(self.parser.ErrorCode)
+        remedy = f"correct this line, or export the graph again in {self.format} format"
+        if reason in (errors.XML_ERROR_UNKNOWN_ENCODING, errors.XML_ERROR_INCORRECT_ENCODING):
+            remedy = _SAVE_AS_UTF8
+        elif reason == errors.XML_ERROR_INVALID_TOKEN:
+            remedy = f"correct this line. If it looks right, its encoding is wrong, so {_SAVE_AS_UTF8}"
+        self.source.error(self.parser.ErrorLineNumber, (), f"the file is not valid XML: {reason}", remedy)
 
     @property
     def place(self) -> Place:

@@ -12,11 +12,11 @@ from typing import Any, Final, Literal
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.topology.document import Finding, sort_findings
-from vswitchctl.topology.formats.input_files import place_of_file, read_text
+from vswitchctl.topology.formats.input_files import place_of_file, read_file
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.loading.empty_selections import empty_selection_warnings
-from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, Unreadable, decode
 from vswitchctl.topology.loading.model_validation import check_shape
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
@@ -61,10 +61,11 @@ def load_entry(
 def read_source(path: FilePath) -> Source:
     """Parse a YAML or JSON file, and return its data together with any errors."""
     source = Source(place_of_file(path))
-    content = read_text(path, source, SUFFIXES)
-    if content is None:
+    try:
+        raw, format = read_file(path, source, SUFFIXES)
+        text = decode(raw, source)
+    except Unreadable:
         return source
-    text, format = content
     read = read_json if format == "json" else read_yaml
     source = read(text, source.place.file)
     source.refuse_surrogates()

@@ -57,7 +57,7 @@ class _Reader(XmlReader):
             self.open_elements.pop()
 
 
-def read_gexf(text: str, source: Source) -> AttributedGraph | None:
-    """Parse GEXF text into a graph. If the text is invalid, report an error and return None."""
+def read_gexf(content: bytes, source: Source) -> AttributedGraph | None:
+    """Parse GEXF into a graph. If the document is invalid, report an error and return None."""
     reader = _Reader(source)
-    return reader.graph if reader.read(text) else None
+    return reader.graph if reader.read(content) else None

@@ -5,6 +5,9 @@ import { isOperator } from "../state/session";
 
 const BYTE_ORDER_MARK = "\ufeff";
 
+/** A decoder puts this character in the place of invalid bytes. */
+const REPLACEMENT_CHARACTER = "\ufffd";
+
 /** A file whose `text` has LF line ends and no byte order mark. `encodeText` restores both. */
 export interface TextFile {
   file: string;
@@ -31,15 +34,19 @@ export function encodeText({ text, hasMark, hasCrlf }: TextFile): string {
   return (hasMark ? BYTE_ORDER_MARK : "") + (hasCrlf ? text.replaceAll("\n", "\r\n") : text);
 }
 
-/** Read a file of the user's computer. Some Windows programs write UTF-16 with a byte order mark. */
+/** Read a file of the user's computer. The browser knows UTF-16 by its byte order mark. */
 export async function readLocalFile(file: File): Promise<TextFile> {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2).join()] ?? "utf-8";
-  try {
-    return decodeText(file.name, new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes));
-  } catch {
-    throw new Error(`The file ${file.name} is not valid ${encoding.toUpperCase()}. Save the file as UTF-8.`);
+  const reader = new FileReader();
+  await new Promise((resolve, reject) => {
+    reader.onload = resolve;
+    reader.onerror = () => reject(reader.error);
+    reader.readAsText(file);
+  });
+  const text = String(reader.result);
+  if (text.includes(REPLACEMENT_CHARACTER)) {
+    throw new Error(`The file ${file.name} is not valid UTF-8. Save the file as UTF-8.`);
   }
+  return decodeText(file.name, text);
 }
 
 /** Return the text of a generation. A viewer gets regenerated text, and only for the current generation. */
