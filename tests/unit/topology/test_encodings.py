@@ -24,7 +24,7 @@ def saved(text: str, encoding: str) -> bytes:
 @pytest.mark.parametrize("has_suffix", [True, False])
 @pytest.mark.parametrize("suffix", [".yaml", ".json", ".graphml"])
 def test_a_file_loads_in_each_encoding(tmp_path: Path, suffix: str, has_suffix: bool, encoding: str) -> None:
-    graphml = dump_graphml(TOPOLOGY).partition("?>")[2].lstrip()
+    graphml = dump_graphml(TOPOLOGY)
     text = {".yaml": TEXT, ".json": dump_json(TOPOLOGY), ".graphml": graphml}[suffix]
     path = tmp_path / f"site{suffix if has_suffix else ''}"
     path.write_bytes(saved(text, encoding))
