@@ -1,7 +1,7 @@
 """Compare a live migration under traffic with vswitchctl and with a usual setup of Open vSwitch.
 
 A lab has two hypervisors with libvirt and QEMU, and a third host with the VM's peer. In each round,
-`virsh migrate --live` moves the same VM in three setups:
+`virsh migrate --live` moves the same VM through libvirt's TLS connection, in three setups:
 
 plain  Learning bridges with VXLAN and a hand-written stateful ACL.
 ours   vswitchctl.

@@ -68,21 +68,21 @@ def keep_memory_changing(lab: GuestLab) -> None:
 
 def test_a_blocked_port_is_named(lab: GuestLab) -> None:
     for kind in FIREWALLS:
-        with firewall(lab, "16509", kind):
-            assert re.search("cannot connect to libvirt .* allow TCP port 16509", fail(lab), re.S), kind
+        with firewall(lab, "16514", kind):
+            assert re.search("cannot connect to libvirt .* allow TCP port 16514", fail(lab), re.S), kind
         with firewall(lab, "49152:49215", kind):
-            error = fail(lab)
+            error = fail(lab, "--tls")
             assert "allow TCP ports 49152 to 49215" in error, kind
             assert ("cannot reach port 49152" in error) == (kind != "rejecting"), error
     with firewall(lab, "49152:49215", "firewalld"):
-        assert "libvirt could not migrate" in fail(lab, "--skip-port-check")
-        lab.run("hv1", *MIGRATE, "--tunnelled")
+        assert "libvirt could not migrate" in fail(lab, "--tls", "--skip-port-check")
+        lab.run("hv1", *MIGRATE)
     assert lab.where("busy") == "hv2"
 
 
 def test_a_partly_open_range_gives_a_warning(lab: GuestLab) -> None:
     with firewall(lab, "49160:49215", "firewalld"):
-        output = lab.output("hv1", *MIGRATE)
+        output = lab.output("hv1", *MIGRATE, "--tls")
     assert output.count("warning: busy: port 49215") == 1, output
     assert lab.where("busy") == "hv2"
 

@@ -99,7 +99,7 @@ def test_ended_by_ctrl_c_it_stays_and_then_goes_by_other_ways(hosts: GuestLab, t
 
     refused = hosts.process(source, *migrate, target, "--tunnelled", "--post-copy").communicate()[0]
     assert "does not support post-copy in a tunnelled migration" in refused
-    for option, to in (("--tunnelled", target), ("--compressed", source)):
+    for option, to in (("--tls", target), ("--compressed", source)):
         hosts.run(OTHER[to], *migrate, to, option)
         assert hosts.where("db") == to
         with console(hosts, "db") as guest:

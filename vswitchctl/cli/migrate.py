@@ -39,8 +39,8 @@ Tunnelled = Annotated[
     typer.Option(
         "--tunnelled",
         help=(
-            "Send the VM's memory through the connection between the two libvirt daemons, with the "
-            "encryption of that connection."
+            "Send the VM's memory through the connection between the two libvirt daemons. This is the "
+            "default if that connection is encrypted, and no other option needs a direct connection."
         ),
     ),
 ]
@@ -48,8 +48,15 @@ Tls = Annotated[
     bool,
     typer.Option(
         "--tls",
-        help="Make QEMU encrypt the memory transfer with TLS, using the certificates of the two hosts.",
+        help=(
+            "Let QEMU send the memory and the disks directly, and encrypt them with its own certificates. "
+            "This is the default where a tunnel is impossible, as with --copy-disks or --post-copy."
+        ),
     ),
+]
+Plain = Annotated[
+    bool,
+    typer.Option("--plain", help="Allow the VM's memory and disks to cross the network unencrypted."),
 ]
 PostCopy = Annotated[
     bool,
@@ -171,6 +178,7 @@ def migrate(
     ] = None,
     tunnelled: Tunnelled = False,
     tls: Tls = False,
+    plain: Plain = False,
     post_copy: PostCopy = False,
     bandwidth: Bandwidth = None,
     compressed: Compressed = False,
@@ -187,8 +195,9 @@ def migrate(
 
     Run the command on the host of the VM, or on any member of the database cluster.
 
-    A running VM is migrated live. The VM's ACLs, rate limits and open connections move to the destination
-    host. If you press Ctrl-C, the migration is aborted and the VM stays on the source host.
+    A running VM is migrated live, and its memory and disks are encrypted on the way. Its ACLs, rate limits
+    and open connections move with it. If you press Ctrl-C, the migration is aborted and the VM stays on the
+    source host.
 
     A VM that is not running is migrated cold: the VM is defined on the destination host and undefined on the
     source host.
@@ -210,6 +219,7 @@ def migrate(
         transfer=transfer,
         tunnelled=tunnelled,
         tls=tls,
+        plain=plain,
         post_copy=post_copy,
         bandwidth=bandwidth,
         compressed=compressed,
@@ -268,6 +278,7 @@ def evacuate(
     ] = 2,
     tunnelled: Tunnelled = False,
     tls: Tls = False,
+    plain: Plain = False,
     post_copy: PostCopy = False,
     bandwidth: Bandwidth = None,
     compressed: Compressed = False,
@@ -298,6 +309,7 @@ def evacuate(
         parallel=parallel,
         tunnelled=tunnelled,
         tls=tls,
+        plain=plain,
         post_copy=post_copy,
         bandwidth=bandwidth,
         compressed=compressed,

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.errors import Conflict, NotFound, UserError
-from vswitchctl.lab import database, libvirt
+from vswitchctl.lab import database, libvirt, libvirt_certificates
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan, read_plan
 from vswitchctl.lab.views import FaultKind, LabFault, LabHostView, LabView
@@ -172,6 +172,8 @@ class Lab:
         with lock_directory(self.directory):
             plan = self.plan
             host = plan.host(name)
+            if plan.libvirt:
+                libvirt_certificates.create_authority(self.directory)
             self._power_on(plan, host, report)
             self._start_libvirt(plan, host, report)
             self._start_daemon(plan, host, report)
@@ -192,6 +194,8 @@ class Lab:
         underlay.lay()  # Create the bridges.
         underlay.mend()  # Repair the links that faults have broken.
         self._switches(plan).lay()
+        if plan.libvirt:
+            libvirt_certificates.create_authority(self.directory)
         _run_for_each_host(plan.hosts, lambda host: self._power_on(plan, host, report))
         new_hosts = [
             host
@@ -209,7 +213,10 @@ class Lab:
         hosts_lines = [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
         if machine.pid is None:
             report(host.name, "power")
-            extra_files = libvirt.files(host.name, host.management) if plan.libvirt else {}
+            extra_files = {}
+            if plan.libvirt:
+                extra_files = libvirt.files(host.name, host.management)
+                extra_files |= libvirt_certificates.files(self.directory, host.name, host.management)
             self._start(machine, "".join(hosts_lines), extra_files)
         else:
             _add_lines(machine.path("/etc/hosts"), hosts_lines)

@@ -19,9 +19,10 @@ getaddrinfo(3)).
 
 # Disable libvirtd's authentication, because only lab hosts can connect to libvirtd.
 # Authentication would add no security, since root on one lab host controls all lab hosts.
+# `vswitchctl migrate` uses TLS. Plain TCP is there for comparisons with virsh.
 _LIBVIRTD_CONF: Final = """\
 host_uuid = "{uuid}"
-listen_tls = 0
+listen_tls = 1
 listen_tcp = 1
 listen_addr = "{address}"
 auth_tcp = "none"

@@ -191,7 +191,7 @@ def issue(
             f"use a host name with 1 to {MAX_COMMON_NAME_LENGTH} characters",
         )
     names = without_duplicates((host, *addresses, *LOOPBACK_NAMES))
-    ca, ca_key = _load_ca(directory, names)
+    ca, ca_key = load_ca(directory, names)
     expires = datetime.now(UTC) + timedelta(days=days)
     if expires > ca.not_valid_after_utc:
         raise UserError(
@@ -289,7 +289,7 @@ def common_name(certificate: x509.Certificate) -> str:
     )
 
 
-def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
+def load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
     """Load the CA certificate and the CA key, or raise UserError.
 
     `names` holds the host name and the other names to certify. They are used only to suggest a command in the

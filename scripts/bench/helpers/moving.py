@@ -258,7 +258,7 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
     with at_peer(lab, way.peer, "probes.py", ADDRESS) as probes:
         pauses.forgetful = not way.carried
         began = time.time()
-        lab.migrate(way.domain, source, target)
+        lab.migrate_encrypted(way.domain, source, target)
         if not way.carried:
             pauses.forget(target)  # Some connections may have arrived after the VM resumed.
         stopped = pauses.wait(source, "STOP", began)

@@ -74,6 +74,12 @@ class GuestLab(Lab):
         uris = f"qemu+tcp://{address}/system", f"tcp://{address}"
         return "virsh", "-q", "migrate", "--live", *options, name, *uris
 
+    def migrate_encrypted(self, name: str, source: str, target: str) -> None:
+        """Migrate any VM with the options of libvirt that `vswitchctl migrate` chooses."""
+        self.virsh(source, "migrate-setmaxdowntime", name, "5000")  # See `migrate_command`.
+        uri = f"qemu+tls://{self.management(target)}/system"
+        self.virsh(source, "migrate", "--live", "--p2p", "--tunnelled", name, uri)
+
     def where(self, name: str) -> str:
         """The host that a guest runs on."""
         running = ("list", "--name", "--state-running")

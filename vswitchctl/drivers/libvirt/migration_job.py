@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import Generator, Mapping, Sequence
@@ -30,6 +31,15 @@ ABORT_TIMEOUT: Final = scaled(10.0)
 """libvirt gets these seconds after the time limit to end a migration that has not begun to copy."""
 
 STAYS: Final = "the VM stays on the source host"
+
+_ABOUT_CERTIFICATES: Final = re.compile(r"TLS|x509|[Cc]ertificate|credentials")
+
+_CERTIFICATES_REMEDY: Final = (
+    "QEMU encrypts this migration itself, because it has --tls, --copy-disks, --post-copy or --transfer, or "
+    "because libvirt's own connection is not encrypted. On both hosts, install ca-cert.pem, server-cert.pem, "
+    "server-key.pem, client-cert.pem and client-key.pem in /etc/pki/qemu, as 'Encrypt the migration' in "
+    "docs/how-to/migrate-a-vm.md describes. To send the memory and the disks in plain text, add --plain"
+)
 
 _FLAGS: Final = libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST
 
@@ -211,6 +221,8 @@ def _find_remedy(failure: libvirt.libvirtError, request: MigrationRequest) -> st
     # `check_memory_ports` cannot detect a firewall that rejects with "port unreachable" or a reset.
     if "unable to connect to server at" in str(failure) and not request.tunnelled:
         return f"If libvirt itself is reachable, {firewall_remedy(request.transfer)}"
+    if request.tls and _ABOUT_CERTIFICATES.search(str(failure)):
+        return _CERTIFICATES_REMEDY
     return ""
 
 

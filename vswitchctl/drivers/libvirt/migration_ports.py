@@ -72,8 +72,8 @@ def check_memory_ports(transfer: str | None) -> str:
         )
     raise UserError(
         f"cannot reach port {ports[0]} of {host}, to which QEMU would send the VM's memory: {reason}",
-        f"{firewall_remedy(transfer)}, or use --tunnelled. If libvirt on that host has another range of "
-        "migration ports, add --skip-port-check",
+        f"{firewall_remedy(transfer)}. If libvirt on that host has another range of migration ports, "
+        "add --skip-port-check",
     )
 
 

@@ -14,7 +14,8 @@ type Step = Schemas["EvacuationProgress"];
 
 const OPTIONS = {
   copy_disks: "Copy the disks that are not on shared storage.",
-  tls: "Encrypt the memory transfer with QEMU's certificates.",
+  tls: "Encrypt with QEMU's certificates instead of a tunnel through libvirt.",
+  plain: "Do not encrypt. Anyone on the network between the hosts can read the memory and the disks.",
   compressed: "Compress the memory during the transfer.",
   auto_converge: "Slow the VM down if it changes its memory faster than it can be copied.",
   post_copy: "Use post-copy. If the network fails during the transfer, the VM can be lost.",
