@@ -65,7 +65,9 @@ export function logicalScene(
     });
   }
   // This map has no uplinks or tunnels, so their faults mark the networks that they carry.
-  for (const fault of faults.filter(({ kind }) => ["uplink", "bond", "vlan", "tunnel", "link"].includes(kind))) {
+  for (const fault of faults.filter(({ kind }) =>
+    ["uplink", "bond", "vlan", "tunnel", "link"].includes(kind),
+  )) {
     for (const name of fault.networks) networkCard(fault.topology, name)?.faults.push(degraded(fault));
   }
 

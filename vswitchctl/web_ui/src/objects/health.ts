@@ -99,7 +99,8 @@ export function healthOfNode(node: MapNode): ObjectHealth {
         : !check.name || check.name.split(" to ").every((end) => hostNames.has(end));
     return summarizeComposite(
       allChecks.value.filter(
-        (check) => ["tunnel", "link"].includes(check.kind) && check.topology === node.topology && isInside(check),
+        (check) =>
+          ["tunnel", "link"].includes(check.kind) && check.topology === node.topology && isInside(check),
       ),
     );
   }
