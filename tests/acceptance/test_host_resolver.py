@@ -18,7 +18,7 @@ TOPOLOGY = """
 name: t
 tenants: [red, blue]
 networks:
-  vms: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1, dhcp: {search: corp.example}}
+  vms: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1, dhcp: {search: corp.example, resolvers: host}}
   office: {tenant: blue, subnets: 100.100.2.0/24, dhcp: true}
 routers: {edge: {tenant: red, networks: vms}}
 nodes:

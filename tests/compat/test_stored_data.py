@@ -19,7 +19,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load
 
-STORED_FORMATS = [f"1.{minor}.0" for minor in range(19, 31)]
+STORED_FORMATS = [f"1.{minor}.0" for minor in range(19, 32)]
 """Every format of the intent database that a user can have."""
 
 

@@ -21,6 +21,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.settings import Settings
+from vswitchctl.topology.upgrade_keys import as_written
 
 EXIT_REFUSED: Final = 3
 """The exit code that tells the Debian package's `prerm` script to block a downgrade.
@@ -45,7 +46,7 @@ def main(version: str) -> int:
         return 0
     exit_code = 0
     for name, stored in topologies.items():
-        for release, keys in required_releases(stored.declared).items():
+        for release, keys in required_releases(as_written(stored).declared).items():
             if parse_version(release) > parse_version(version):
                 error_line(
                     f"topology '{name}' needs vswitchctl {release} or later because of these keys: "

@@ -70,7 +70,7 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
     for name, network in subject.topology.networks.items():
         if not network.dhcp:
             continue
-        for resolver in network.dhcp.resolvers:
+        for resolver in network.dhcp.resolvers or ():
             if resolver not in ("host", network.host_ip) and spans_of(network.tenant).overlapping(
                 Span.of(resolver)
             ):

@@ -33,10 +33,12 @@ from vswitchctl.intent.topologies.history_rows import (
 )
 from vswitchctl.intent.topologies.row_diff import Operation, revision_guard
 from vswitchctl.intent.topologies.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
+from vswitchctl.intent.topologies.upgrade_rows import with_keys_of
 from vswitchctl.intent.topologies.write_command import unconfirmed_prefix, unknown_topology
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.views.api_requests import ACTING
+from vswitchctl.topology.upgrade_keys import as_written
 
 
 class DeleteTopologyCommand(UserWrite):
@@ -104,7 +106,7 @@ class DeleteTopologyCommand(UserWrite):
             if not freed:
                 hosts.discard(self._host)
         operations += await_removal(self._replica, name, hosts, generation)
-        form = form_of(stored.topology, stored.sources) if stored is not None else Form()
+        form = form_of(as_written(stored).topology, stored.sources) if stored is not None else Form()
         ended_tokens = find_ended_tokens(tables, name, ())
         operations += ended_tokens.operations()
         contents = describe_contents(form.get("topology", {}))
@@ -116,7 +118,7 @@ class DeleteTopologyCommand(UserWrite):
             summary=ended_tokens.added_to(f"{unconfirmed_prefix(self._unconfirmed)}{contents}"),
             host=self._host,
             by=self._by,
-            back=create_patch(Form(), form),
+            back=with_keys_of(create_patch(Form(), form), stored),
         )
         operations += add_generation_operations(step, history)
         # Leave room for the history of this topology.

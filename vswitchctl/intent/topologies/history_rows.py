@@ -22,6 +22,7 @@ from vswitchctl.intent.topologies.history import (
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
+from vswitchctl.runtime.differences import without_keys
 
 UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
 """The placeholder text for a history entry whose details an older vswitchctl did not record."""
@@ -239,6 +240,8 @@ def replace_patch_operations(past: StoredHistory, back: Patch) -> list[Operation
     if former is None:
         return []
     guard = _row_operation(past.row, HISTORY, "wait", **_unchanged_condition(past))
+    # The other entries describe the generation to which the patch leads, and that has not changed.
+    back = without_keys(decode_patch(former.back), {"merge": None, "order": None}) | back
     return [guard, _row_operation(former, GENERATION, "update", row={"back": encode_patch(back)})]
 
 

@@ -59,12 +59,14 @@ from vswitchctl.intent.topologies.row_decoding import row_sources, sources_of
 from vswitchctl.intent.topologies.row_diff import Operation, operations, revision_guard
 from vswitchctl.intent.topologies.rows import Part
 from vswitchctl.intent.topologies.text_rows import EncryptedText, text_operations
+from vswitchctl.intent.topologies.upgrade_rows import change_as_written, upgrade_columns, with_keys_of
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, flat_sources, source_changes
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.upgrade_keys import as_written
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +146,8 @@ class WriteCommand(UserWrite):
         past = self._replica.past(self._name)
         generation = next_generation(old_generation, past) if is_new_generation else old_generation
         old_revision = old_rows.columns["revision"] if old_rows is not None else 0
-        rows, shifts, sources = self._build_rows(prepared, before, old_rows, generation, old_revision)
+        written_before, written = change_as_written(before, prepared)
+        rows, shifts, sources = self._build_rows(written, written_before, old_rows, generation, old_revision)
         after = replace(prepared.after, generation=generation, sources=sources)
 
         transaction = self._confirmation_operations(waiting, old_generation, generation)
@@ -157,7 +160,9 @@ class WriteCommand(UserWrite):
             transaction += operations(rows, old_rows)
             ended_tokens = self._ended_tokens(tables, before, after)
             transaction += ended_tokens.operations()
-            transaction += self._history_operations(prepared.change, before, after, past, ended_tokens)
+            transaction += self._history_operations(
+                written.change, written_before, as_written(after), past, ended_tokens
+            )
         elif old_rows is not None:
             # No row changes, but the transaction must still fail after a concurrent write.
             transaction.append(revision_guard(old_rows))
@@ -201,6 +206,7 @@ class WriteCommand(UserWrite):
             rows = rebuild_rows(old_rows, shifted.after, reuse=reuse)
         rows.columns = {**rows.columns, "generation": generation, "revision": old_revision}
         rows.columns |= shift_columns(shifted.shifts, old_revision)
+        rows.columns |= upgrade_columns(prepared.after.upgrade_keys, generation)
         sources = sources_of(rows) if kept_sources is None else kept_sources
         return _NewRows(rows, shifted.shifts, sources)
 
@@ -316,7 +322,7 @@ class WriteCommand(UserWrite):
         label = self._label_change(change, before, after, summary(old, new))
         text = ended_tokens.added_to(label.text)
         previous = before.generation if before is not None else 0
-        patch = undo_patch(old, new, ordered)
+        patch = with_keys_of(undo_patch(old, new, ordered), before)
         step = Step(
             topology=self._name,
             before=previous,
@@ -338,6 +344,8 @@ class WriteCommand(UserWrite):
             prefix = unconfirmed_prefix(self._request.unconfirmed)
             return _HistoryLabel("rollback", f"{prefix}to generation {target}: {differences}")
         if before is not None and before.topology == after.topology:
+            if before.upgrade_keys != after.upgrade_keys:
+                return _HistoryLabel("apply", "defaults of an earlier release ended")
             return _HistoryLabel("apply", "colliding conntrack zones replaced")
         if before is not None and not self.is_document:
             kind: GenerationKind = "policy" if change.is_policy_only else "apply"
@@ -357,7 +365,9 @@ def _keep_shifts(
 
 
 def _needs_new_generation(before: Stored | None, after: Stored) -> bool:
-    return before is None or before.topology != after.topology or _is_renumbered(before, after)
+    if before is None or before.upgrade_keys != after.upgrade_keys:
+        return True
+    return before.topology != after.topology or _is_renumbered(before, after)
 
 
 def _is_renumbered(before: Stored, after: Stored) -> bool:

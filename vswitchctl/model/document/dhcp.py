@@ -57,6 +57,13 @@ def _parse_resolver(value: str, info: ValidationInfo) -> str:
         raise InvalidValue(error.problem, remedy) from error
 
 
+def _require_resolvers(value: Any) -> Any:
+    """Refuse the key without a value, which may be a template's unset variable."""
+    if value is None:
+        raise InvalidValue("the value is empty", "list the DNS servers, write 'host', or write [] for none")
+    return value
+
+
 def _check_plain_text(value: str) -> str:
     text = value.strip()
     if not _PLAIN_TEXT.fullmatch(text):
@@ -223,14 +230,16 @@ class Dhcp(ClientDhcp):
             "such as api or *.apps, is in the network's domain. Default: none."
         ),
     )
-    resolvers: Annotated[tuple[Resolver, ...], ONE_OR_MANY] = key(
-        ("host",),
+    resolvers: Annotated[tuple[Resolver, ...] | None, ONE_OR_MANY, BeforeValidator(_require_resolvers)] = key(
+        None,
+        exclude_if=lambda value: value is None,
         schema=patterns.either({"const": "host"}, patterns.ADDRESS),
         examples=["host", ["192.0.2.53"]],
         description=(
             "The IP addresses of the DNS servers that resolve names outside the network's domain. The "
             "value 'host' stands for the DNS servers of the host. An empty list disables DNS forwarding. "
-            "Default: host."
+            "Default: host if the network has a way out of the topology, such as an uplink or a router "
+            "with NAT, and otherwise no forwarding."
         ),
     )
     forward: Annotated[Literal["all", "listed"], ANY_CASE] = key(

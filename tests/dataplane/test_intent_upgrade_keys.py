@@ -1,0 +1,101 @@
+"""A topology of an earlier release keeps its former defaults until its user's file is applied again."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.database.clients import Client, Open, acl, connect
+from tests.support.database.earlier_release import forget_upgrade_keys
+from tests.support.database.intent_server import IntentServer, unclustered_server
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import DocumentRequest
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.topology.load import load_yaml
+
+__all__ = ["connect"]
+pytestmark = pytest.mark.ci
+server = unclustered_server
+
+FILE = """
+name: site
+networks:
+  vault: {subnets: 10.1.0.0/24, dhcp: true}
+  office: {subnets: 10.2.0.0/24, dhcp: {address: 10.2.0.2}}
+nodes:
+  br0: {kind: bridge}
+  up: {kind: uplink, bridge: br0, interface: eth1, network: office}
+"""
+KEPT = {"vault": ("host",), "office": None}
+ENDED = {"vault": None, "office": None}
+
+
+def request(text: str = FILE, **options) -> DocumentRequest:
+    document = load_yaml(text, "site.yaml")
+    return DocumentRequest(TopologyDocument(topology=document.require(), sources=document.sources), **options)
+
+
+def resolvers(topology: Topology) -> dict:
+    return {name: network.dhcp.resolvers for name, network in topology.networks.items()}
+
+
+def current(client: Client, generation: int) -> Stored:
+    return client.wait_for("site", generation)
+
+
+@pytest.fixture
+def upgraded(server: IntentServer, connect: Open) -> Client:
+    """Return a client of a database in which an earlier release has stored two generations."""
+    connect().submit(request(FILE + "description: first"))
+    assert resolvers(connect().submit(request()).topology) == ENDED
+    forget_upgrade_keys(server.remote)
+    return connect()
+
+
+def test_every_generation_of_an_earlier_release_gets_the_key(upgraded: Client) -> None:
+    assert resolvers(current(upgraded, 2).topology) == KEPT
+    assert resolvers(upgraded.document("site", 1)[0]) == KEPT
+    assert [resolvers(version.topology) for version in upgraded.past("site").walk_back()] == [KEPT, KEPT]
+
+
+def test_edits_keep_the_key_out_of_the_rows_and_give_it_to_no_new_network(
+    upgraded: Client, server: IntentServer, connect: Open
+) -> None:
+    upgraded.write_policy("site", acl("web", 80))
+    assert resolvers(current(connect(), 3).topology) == KEPT
+    shown = FILE.replace("dhcp: true}", "dhcp: {resolvers: host}}\n  new: {subnets: 10.3.0.0/24, dhcp: true}")
+    upgraded.submit(request(shown, is_edit=True))
+    stored = current(connect(), 4)
+    assert resolvers(stored.topology) == KEPT | {"new": None}
+    assert [key.entity for key in stored.upgrade_keys] == ["networks/vault"]
+    assert "resolvers" not in str(server.rows("Network"))
+
+
+def test_the_users_file_ends_the_key_and_its_plan_names_the_loss(upgraded: Client, connect: Open) -> None:
+    (warning,) = prepare(request(), upgraded.basis("site")).warnings
+    assert "no longer resolve outside names: vault" in warning.message
+    upgraded.submit(request())
+    upgraded.submit(request("\n\n" + FILE))  # Moved lines rewrite the last patch of the history.
+    upgraded.write_policy("site", acl("web", 80))
+    client = connect()
+    assert current(client, 4).upgrade_keys == ()
+    assert [resolvers(client.document("site", number)[0]) for number in (2, 3)] == [KEPT, ENDED]
+    assert client.history("site")[2].summary == "defaults of an earlier release ended"
+
+
+def test_a_file_with_the_key_makes_it_the_users_own(upgraded: Client, connect: Open) -> None:
+    asking = request(FILE.replace("dhcp: true", "dhcp: {resolvers: host}"))
+    assert not prepare(asking, upgraded.basis("site")).warnings
+    upgraded.submit(asking)
+    stored = current(connect(), 3)
+    assert (resolvers(stored.topology), stored.upgrade_keys) == (KEPT, ())
+
+
+def test_a_rollback_after_a_destroy_brings_the_key_back_as_the_upgrades(upgraded: Client) -> None:
+    upgraded.delete("site")
+    topology, sources = upgraded.document("site", 2)
+    document = TopologyDocument(topology=topology, sources=sources, exact=True)
+    stored = upgraded.submit(DocumentRequest(document, restored_keys=upgraded.upgrade_keys("site", 2)))
+    assert resolvers(stored.topology) == KEPT
+    assert len(stored.upgrade_keys) == 1

@@ -1,0 +1,50 @@
+"""Decide which keys of an upgrade outlast a change, and say what the end of the others takes away."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.changes.requests import ChangeRequest, DocumentRequest
+from vswitchctl.intent.topologies.prepared import Basis
+from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.upgrade_keys import UpgradeKeys
+from vswitchctl.model.views.warnings import WarningView
+from vswitchctl.topology.changed_defaults import names_by_default
+from vswitchctl.topology.similar_names import list_some
+from vswitchctl.topology.upgrade_keys import present_keys, value_at
+
+
+def remaining_keys(request: ChangeRequest, topology: Topology, basis: Basis) -> UpgradeKeys:
+    """Return the keys of the changed topology that still count as the upgrade's, and not as the user's."""
+    keys = basis.stored.upgrade_keys
+    if not isinstance(request, DocumentRequest):
+        return present_keys(topology, keys)
+    if request.restored_keys is not None:
+        return present_keys(topology, request.restored_keys)
+    # Allowance for 0.13.0: its daemons could not read some of the keys if the rows had them.
+    has_older_host = any(
+        parse_version(host.version) < parse_version("0.14.0") for host in basis.hosts.values()
+    )
+    if request.is_edit or has_older_host:
+        return present_keys(topology, keys)
+    # The user's file says nothing about the standalone nodes that it leaves out.
+    listed = request.document.topology.nodes
+    unlisted = tuple(key for key in keys if key.path[0] == "nodes" and key.path[1] not in listed)
+    return present_keys(topology, unlisted)
+
+
+def loss_warnings(stored: Stored, topology: Topology) -> Iterator[WarningView]:
+    """Yield the traffic that ends because the changed topology lacks keys of the upgrade."""
+    lost = tuple(
+        key
+        for key in stored.upgrade_keys
+        if value_at(topology, key.path) == key.written and value_at(topology, key.path[:-1]) is not None
+    )
+    for _, default, names in names_by_default(lost):
+        yield WarningView(
+            code="default-changed",
+            message=default.loss.format(names=list_some(names)),
+            remedy=f"where you need that, write '{default.key}'",
+        )

@@ -1,0 +1,65 @@
+"""List the defaults that have changed since 0.13.0, each with the key that asks for the former behaviour.
+
+This is the only code that knows a former default. See docs/design/topology-keys.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
+from vswitchctl.topology.queries.way_out import networks_with_way_out
+from vswitchctl.topology.upgrade_keys import value_at
+
+Addition = tuple[tuple[str, ...], Any]
+"""The path of a key in a network or a node, and its value in the form of JSON."""
+
+
+class ChangedDefault(NamedTuple):
+    """A changed default. In its texts, {names} stands for the networks or nodes that got the key."""
+
+    find: Callable[[Topology], Iterable[Addition]]
+    """Yields the keys that a topology of an earlier release needs. That topology may have errors."""
+    key: str
+    """The line that a user writes to keep the behaviour."""
+    exposure: str
+    """What `status` reports while the key is there, or '' if the former behaviour is harmless."""
+    loss: str
+    """What a plan says if its file lacks the key."""
+
+
+def _forward_dns(topology: Topology) -> Iterator[Addition]:
+    for name, network in topology.networks.items():
+        is_default = network.dhcp is not None and network.dhcp.resolvers is None
+        if is_default and name not in networks_with_way_out(topology):
+            yield ("networks", name, "dhcp", "resolvers"), ["host"]
+
+
+CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
+    "dns-forwarding": ChangedDefault(
+        _forward_dns,
+        key="dhcp: {resolvers: host}",
+        exposure="DNS queries leave these networks, which have no other way out: {names}",
+        loss="these networks have no way out, so they no longer resolve outside names: {names}",
+    ),
+}
+"""The database stores the names, so they must not change."""
+
+
+def find_upgrade_keys(topology: Topology) -> UpgradeKeys:
+    """Return the keys with which a topology of 0.13.0 or earlier keeps all of its traffic."""
+    return tuple(
+        UpgradeKey(name, path, value, written=value_at(topology, path))
+        for name, default in CHANGED_DEFAULTS.items()
+        for path, value in default.find(topology)
+    )
+
+
+def names_by_default(keys: UpgradeKeys) -> Iterator[tuple[str, ChangedDefault, list[str]]]:
+    """Yield each default of these keys, with its name and the networks or nodes that have its key."""
+    for name, default in CHANGED_DEFAULTS.items():
+        names = sorted({key.path[1] for key in keys if key.default == name})
+        if names:
+            yield name, default, names
