@@ -11,13 +11,20 @@ import pytest
 from tests.support.samples.edited_site import edit_endpoints, edit_lines, site_text
 from vswitchctl.topology.checks.changed_layout import ChangedLayoutCheck
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.document import sort_findings
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text, load_yaml
-from vswitchctl.topology.loading.marked_data import MarkedDict
+from vswitchctl.topology.loading.marked_data import MarkedDict, Place
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 from vswitchctl.topology.short_forms import expand
-from vswitchctl.topology.validate import check_layout, validate, validate_submitted
+from vswitchctl.topology.validate import (
+    _tolerated,
+    check_layout,
+    finding_at,
+    issues,
+    validate_submitted,
+)
 
 SITE = site_text(20)
 
@@ -30,7 +37,8 @@ def check_edit(text: str, before: str) -> bool:
         return False
     topology = check_shape(expand(source.data).data, source.place).topology
     if topology is not None:
-        assert validate_submitted(topology) == validate(topology), text
+        complete = (finding_at(_tolerated(issue), Place("topology")) for issue in issues(topology))
+        assert validate_submitted(topology) == sort_findings(complete), text
     whole = load_text(text)
     earlier = load_text(before).require()
     assert load_yaml(text, "topology", reuse=partial(reuse_unchanged_objects, old=earlier)) == whole

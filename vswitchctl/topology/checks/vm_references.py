@@ -58,11 +58,12 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
         yield from _network_issues(subject, name.network, path)
         if is_address(domain):
             message = f"{shown(text)} means a VM whose name is {domain}, and not the VM with that address"
-            yield Issue(path, message, _ADDRESS_REMEDY, "warning", concerning("address-as-name", domain))
+            concern = concerning("address-as-name", domain)
+            yield Issue(path, message, _ADDRESS_REMEDY, concern=concern, is_tightened=True)
 
 
 def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
-    """Warn if a VM reference seems to end in a port number, as in 'web/vm1:80'.
+    """Refuse a VM reference that ends in a port number, as in 'web/vm1:80'.
 
     A port number is valid only in the target of a port forward.
     """
@@ -76,8 +77,8 @@ def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
             path,
             message,
             f"write {shown(f'{name.network}/{domain}')} to refer to the VM without a port number",
-            "warning",
-            concerning("port-in-name", name.domain_name),
+            concern=concerning("port-in-name", name.domain_name),
+            is_tightened=True,
         )
 
 

@@ -134,11 +134,10 @@ def test_an_automatic_address_avoids_a_machine_that_the_service_names(key: str) 
 
 
 @pytest.mark.parametrize("mac", ["52:54:00:aa:00:01", "52-54-00-AA-00-01"])
-def test_a_mac_address_in_place_of_the_name_of_a_vm_gets_a_warning(mac: str) -> None:
+def test_a_mac_address_in_place_of_the_name_of_a_vm_is_refused(mac: str) -> None:
     def remedies(entry: str) -> list[str]:
         document = load_text(SITE.replace("RECORDS", "{}").replace("fixed:", f'"{entry}":'))
-        document.require()
-        return [finding.remedy for finding in document.findings if "MAC address" in finding.message]
+        return [finding.remedy for finding in document.errors if "MAC address" in finding.message]
 
     (remedy,) = remedies(mac)
     assert '"NAME:52:54:00:aa:00:01"' in remedy
