@@ -32,7 +32,7 @@ def site(hosts: GuestLab, tmp_path: Path) -> Iterator[GuestLab]:
     yield hosts
     for host, verb in product(HYPERVISORS, ("destroy", "undefine")):
         hosts.succeeds(host, "virsh", verb, "shop")
-    hosts.run("hv1", "vswitchctl", "apply", str(hosts.file), "--yes")
+    hosts.run("hv1", "vswitchctl", "apply", str(hosts.file), "--yes", "--overwrite")
 
 
 def install(site: GuestLab, host: str) -> str:

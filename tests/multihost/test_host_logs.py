@@ -66,7 +66,7 @@ def test_a_plan_has_the_hits_on_another_host_and_a_trace_there_names_the_change(
     until(lambda: read_hits()["packets"], "the plan has the packet that hv2 has counted")
     hits = read_hits()
     assert (list(hits["since"]), hits["missing_hosts"]) == (["hv2"], [])
-    lab.run("hv1", "vswitchctl", "apply", str(lab.file), "--yes")
+    lab.run("hv1", "vswitchctl", "apply", str(lab.file), "--yes", "--overwrite")
     generation = json.loads(lab.run("hv1", "vswitchctl", "history", "site", "--json"))[-1]["generation"]
     trace = lab.on("hv2", "vswitchctl", "trace", "mover", "two").stdout
     assert f"allowed until generation {generation} " in trace

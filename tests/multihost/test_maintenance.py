@@ -171,7 +171,7 @@ def test_a_new_rule_names_the_connection_that_it_cuts_on_other_hosts(site: Lab) 
         accepted.settimeout(1)
         with pytest.raises(TimeoutError):
             accepted.recv(1)
-    site.run("hv1", "vswitchctl", "apply", str(site.file), "--yes")
+    site.run("hv1", "vswitchctl", "apply", str(site.file), "--yes", "--overwrite")
 
 
 def test_the_absence_of_a_host_is_a_problem_only_outside_maintenance(site: Lab) -> None:

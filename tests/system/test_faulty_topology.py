@@ -33,7 +33,7 @@ links:
   - {ends: ["NAME2:eth0", br-NAME]}
 """
 SERVER = "10.1.0.11"
-DENY = [{"direction": "in", "action": "deny"}]
+DENY = [{"direction": "in", "action": "deny"}, {"direction": "out", "action": "allow"}]
 
 
 class Site:

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import base64
+import json
 import random
 import re
 from pathlib import Path
 from typing import Any
 
+import pytest
+import yaml
+
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from vswitchctl.client import Client
+from vswitchctl.errors import Conflict
 
 stack = fresh_stack
 
@@ -110,8 +116,36 @@ def test_export_has_the_changes_that_the_plan_of_the_old_file_would_undo(
     current = tmp_path / "current.yaml"
     current.write_bytes(edited.encode())
     assert stack.cli("plan", str(current)) == "Plan: 0 to add, 0 to change, 0 to remove\n"
-    assert re.match(notice, stack.cli("apply", str(file), "--yes"))
+    refused = stack.call("apply", str(file), "--yes")
+    assert refused.returncode == 1 and re.match(notice, refused.stdout) and "--overwrite" in refused.stderr
+    assert stored(stack)["generation"] == 3
+    assert re.match(notice, stack.cli("apply", str(file), "--yes", "--overwrite"))
     assert "undo" not in stack.cli("plan", str(current), code=2)
+
+
+def test_no_client_undoes_an_added_rule_unless_it_is_told_to(stack: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "trial.json"
+    data = yaml.safe_load(TEXT)
+    file.write_text(json.dumps(data))
+    stack.apply(file)
+    with Client(socket=stack.run_dir / "api.sock") as client:
+        for source in (file, data):
+            stack.cli("acl", "add", "trial", "web", "--action", "deny", "--from", "any", "--tcp", "23")
+            generation = stored(stack)["generation"]
+            assert stack.call("apply", str(file), "--yes").returncode == 1
+            with stack.http() as http:
+                assert http.put("/topologies/trial", json={"topology": data}).status_code == 409
+            with pytest.raises(Conflict, match=f"would undo generation {generation}"):
+                client.apply(source)
+            assert client.apply(source, overwrite=True).generation == generation + 1
+
+        # A program may change its own topology, but a file needs the option to undo that.
+        for port in (81, 82):
+            client.apply(yaml.safe_load(TEXT.replace("[80]", f"[{port}]")))
+    assert stack.call("apply", str(file), "--yes").returncode == 1
+    stack.cli("apply", str(file), "--yes", "--overwrite")
+    stack.cli("rollback", "trial", "--yes")
+    stack.cli("apply", str(file), "--yes")
 
 
 def test_the_stored_texts_have_a_bounded_size(stack: Stack) -> None:

@@ -28,7 +28,7 @@ from vswitchctl.cli.common.output import (
 )
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.cli.plan import VerboseOption, show_plan
-from vswitchctl.cli.undone_text import print_undone
+from vswitchctl.cli.undone_text import needs_overwrite, print_undone
 from vswitchctl.errors import RetryableError, Unreachable, UserError
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
@@ -72,6 +72,16 @@ def apply(
             ),
         ),
     ] = None,
+    overwrite: Annotated[
+        bool,
+        typer.Option(
+            "--overwrite",
+            help=(
+                "Apply the file even if it undoes what the web UI, the API or a command such as 'acl add' "
+                "has changed since a file was last applied."
+            ),
+        ),
+    ] = False,
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
@@ -83,9 +93,20 @@ def apply(
     with context.apply_client(ctx) as client:
         document, plan = plan_file(client, file, verbose=verbose)
         print_undone(plan, err=json)
+        undoes_edits = needs_overwrite(plan)
+        if undoes_edits and not overwrite:
+            raise UserError(
+                "nothing was applied, because the file would undo changes that were made by other means",
+                "to undo them, add --overwrite",
+            )
         confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose, document)
         operation = client.apply(
-            document, name=plan.topology, expected_generation=plan.generation, confirm=within
+            document,
+            name=plan.topology,
+            expected_generation=plan.generation,
+            confirm=within,
+            file=file,
+            overwrite=undoes_edits,
         )
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:

@@ -25,6 +25,12 @@ def print_undone(plan: PlanView, *, err: bool = False) -> None:
         print_lines(lines, err=err)
 
 
+def needs_overwrite(plan: PlanView) -> bool:
+    """Check whether the daemon would refuse the plan's file without `overwrite`."""
+    # Allowance for 0.13.0: its reply lacks the field, and `apply` reads the plan without pydantic.
+    return any(getattr(entry, "needs_overwrite", False) for entry in plan.undone)
+
+
 def _describe(entry: UndoneGeneration) -> str:
     # `apply` reads the plan without pydantic, and so gets the time as a string.
     time = entry.time and datetime.fromisoformat(str(entry.time)).astimezone()

@@ -37,4 +37,4 @@ def test_the_results_of_assertions_are_shown(page: Page, site: Lab) -> None:
         button(page, "Preview the changes").click()
         expect(page.locator("body")).to_contain_text("is broken: app-2:eth1 reaches db-3:eth0")
     finally:
-        site.run("hv1", "vswitchctl", "apply", str(site.file), "--yes")
+        site.run("hv1", "vswitchctl", "apply", str(site.file), "--yes", "--overwrite")

@@ -43,7 +43,7 @@ while not select.select([sys.stdin], [], [], 0.3)[0]:
 def apply_file(site: Lab, text: str) -> None:
     """Apply a text on a host other than the host that serves the web UI."""
     site.file.write_bytes(text.encode())
-    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes")
+    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--overwrite")
 
 
 def stored_text(site: Lab) -> str:
@@ -135,7 +135,9 @@ def test_a_concurrent_change_is_detected_and_merged(page: Page, site: Lab) -> No
     # Applying the same file again shortens the timer, which then expires.
     expect(page.get_by_role("timer")).to_be_visible()
     site.file.write_text(mine)
-    output = site.output("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--no-wait", "--confirm", "1")
+    output = site.output(
+        "hv2", "vswitchctl", "apply", str(site.file), "--yes", "--overwrite", "--no-wait", "--confirm", "1"
+    )
     assert "rolled back" in output
     expect(page.get_by_role("timer")).to_have_count(0)
     expect(editor(page)).to_contain_text("5432")
@@ -149,7 +151,7 @@ def test_the_countdown_says_what_the_rollback_interrupts(page: Page, site: Lab) 
     document["nodes"]["trial"] = {"kind": "namespace", "tenant": "shop", "interfaces": {"eth0": interface}}
     document["links"].append({"ends": ["trial:eth0", "br-hv3"]})
     site.file.write_text(yaml.safe_dump(document))
-    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--confirm", "600")
+    site.run("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--overwrite", "--confirm", "600")
     expect(page.get_by_text("is not confirmed")).to_contain_text("The rollback unplugs trial from network")
 
 

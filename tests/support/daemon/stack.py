@@ -70,7 +70,7 @@ class Stack:
         return json.loads(self.cli(*arguments, "--json", code=code))
 
     def apply(self, file: Path) -> None:
-        self.cli("apply", str(file), "--yes")
+        self.cli("apply", str(file), "--yes", "--overwrite")
 
     def vsctl(self, *arguments: str, check: bool = True) -> str:
         return run(

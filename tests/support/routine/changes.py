@@ -29,7 +29,9 @@ def plan(site: Site, after: Layout) -> list[dict]:
 
 
 def _put(site: Site, document: dict, query: str) -> int:
-    reply = site.any_host().request("PUT", f"/topologies/{TOPOLOGY}?{query}", yaml.safe_dump(document))
+    reply = site.any_host().request(
+        "PUT", f"/topologies/{TOPOLOGY}?overwrite=true&{query}", yaml.safe_dump(document)
+    )
     assert reply.status in (200, 202), reply.body
     assert reply.status == 200 or "wait" not in query, reply.body
     return reply.body["generation"]

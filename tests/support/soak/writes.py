@@ -91,7 +91,7 @@ class Write:
         path, query = f"/topologies/{self.topology}", f"?wait={self.wait_seconds}"
         method, body = "PUT" if self.value else "DELETE", self._body()
         if self.kind == "file":
-            query += f"&file={self.topology}.yaml"
+            query += f"&file={self.topology}.yaml&overwrite=true"
             query += f"&confirm={self.confirm_seconds}" if self.confirm_seconds else ""
         elif self.kind == "rollback":
             method, path, query = "POST", f"{path}:rollback", f"{query}&generation={self.name}"
@@ -114,7 +114,7 @@ class Write:
             return self.send(host)  # The file of a single node has no key for the settings of its link.
         file.write_text(body if isinstance(body, str) else json.dumps(body))
         if self.kind == "file":
-            arguments = "apply", str(file), "--yes"
+            arguments = "apply", str(file), "--yes", "--overwrite"
         else:
             arguments = self.kind.removesuffix("s"), "set", self.topology, self.name, str(file)
         done = host.lab.on(host.name, "vswitchctl", *arguments, "--json", "--no-wait")

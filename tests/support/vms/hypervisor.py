@@ -161,7 +161,7 @@ class HypervisorStack(Stack):
     def apply_text(self, text: str, code: int = 0) -> str:
         file = self.host.directory / "topology.yaml"
         file.write_text(text)
-        return self.cli("apply", str(file), "--yes", code=code)
+        return self.cli("apply", str(file), "--yes", "--overwrite", code=code)
 
     def entity(self, topology: str, entity: str) -> tuple[str, str]:
         """(status, reason) of an entity."""

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from tests.support.database.clients import acl, connect
 from tests.support.database.intent_server import unclustered_server
 from vswitchctl.api.topology_parsing import FileParser
+from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest, NodeRequest
 from vswitchctl.changes.topology_files import TopologyFiles
-from vswitchctl.errors import Outdated
+from vswitchctl.changes.writer import TopologyWriter
+from vswitchctl.errors import Conflict, Outdated
 from vswitchctl.intent.topologies import history_rows
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
@@ -52,10 +56,13 @@ class Shop:
 
     def apply(self, text, *, edited=False):
         stored = self.files.encrypt("shop", "shop.yaml", text.encode())
-        self.store.submit(DocumentRequest(self.parse(text)), text=stored.indirect() if edited else stored)
+        options = (
+            {"text": stored.indirect(), "origin": "edit"} if edited else {"text": stored, "origin": "file"}
+        )
+        self.store.submit(DocumentRequest(self.parse(text)), **options)
 
-    def apply_as_json(self, text):
-        self.store.submit(DocumentRequest(self.parse(text)))
+    def apply_as_json(self, text, origin="document"):
+        self.store.submit(DocumentRequest(self.parse(text)), origin=origin)
 
     def set_port(self, port):
         self.store.write_policy("shop", acl("web", port))
@@ -76,11 +83,17 @@ class Shop:
     def text(self, generation=None):
         return self.files.view("shop", generation).text
 
-    def undone(self, text, is_yaml=True):
+    def plan(self, text, origin="file", is_yaml=True):
         plan = PlanView(topology="shop", generation=1, changes=())
-        plan = self.files.with_undone(plan, self.parse(text).topology, is_yaml=is_yaml)
+        plan = self.files.with_undone(plan, self.parse(text).topology, origin, is_yaml=is_yaml)
         assert not plan.warnings
-        return [entry.generation for entry in plan.undone]
+        return plan
+
+    def undone(self, text, **how):
+        return [entry.generation for entry in self.plan(text, **how).undone]
+
+    def blocking(self, text, **how):
+        return [entry.generation for entry in self.plan(text, **how).undone if entry.needs_overwrite]
 
 
 @pytest.fixture
@@ -228,32 +241,60 @@ def test_the_web_ui_a_document_and_a_rollback_count_as_other_means(shop):
     assert shop.undone(TEXT) == [6]
 
 
-def test_for_a_json_file_the_last_document_is_the_last_file(shop):
+def test_for_a_program_its_last_document_is_the_last_file(shop):
     shop.apply_as_json(with_port(81))
     shop.set_node("app", ip="10.1.0.9/24")
-    assert shop.undone(with_port(82), is_yaml=False) == [3]
+    assert shop.blocking(with_port(82), origin="document", is_yaml=False) == [3]
+    assert shop.blocking(with_port(82)) == [2, 3]
 
 
-@pytest.mark.parametrize(
-    "other",
-    [
-        UNROUTED + HOST_PORT,
-        UNROUTED + "  br1: {kind: bridge}\n",
-        UNROUTED.replace("kind: bridge", "kind: bridge, description: x"),
-    ],
-    ids=["endpoint", "bridge", "changed-bridge"],
-)
-def test_a_small_json_change_that_no_command_makes_is_a_file(shop, other):
-    shop.apply(UNROUTED)
-    shop.apply_as_json(other)
-    assert shop.undone(UNROUTED, is_yaml=False) == []
+def test_a_file_in_another_format_counts_even_if_it_changes_nothing(shop):
+    shop.set_port(81)
+    assert shop.blocking(TEXT, is_yaml=False) == [2]
+    shop.apply_as_json(shop.text(), "file")
+    assert shop.undone(TEXT) == []
+    shop.apply_as_json(with_port(82), "file")
+    assert shop.undone(TEXT) == []
 
 
-def test_a_changed_link_is_a_file_but_a_node_that_a_command_adds_is_not(shop):
-    linked = UNROUTED + "  br1: {kind: bridge}\nlinks: [{ends: [br0, br1], cost: 2}]\n"
-    shop.apply_as_json(linked)
-    shop.apply_as_json(linked.replace("cost: 2", "cost: 3"))
-    assert shop.undone(linked, is_yaml=False) == []
-    shop.apply_as_json(UNROUTED)
-    shop.set_node("me", ip="10.1.0.9/24")
-    assert shop.undone(UNROUTED + HOST_PORT, is_yaml=False) == [5]
+def test_neither_a_rollback_nor_a_generation_without_a_record_blocks(shop):
+    shop.apply(with_port(81))
+    shop.roll_back(1)
+    assert (shop.undone(with_port(81)), shop.blocking(with_port(81))) == ([3], [])
+    shop.apply(TEXT)
+    shop.apply_as_json(with_port(82), origin=None)
+    assert (shop.undone(TEXT), shop.blocking(TEXT)) == ([4], [])
+    assert shop.undone(TEXT, is_yaml=False) == []
+
+
+def test_a_change_of_comments_neither_blocks_nor_hides_an_edit(shop):
+    shop.apply("# A comment from the web UI\n" + TEXT, edited=True)
+    assert shop.undone(with_port(82)) == []
+    shop.apply(with_port(81), edited=True)
+    shop.set_node("app", ip="10.1.0.9/24")
+    bridge = "  br0: {kind: bridge}\n"
+    shop.apply("# Another comment\n" + shop.text().replace(bridge, "") + bridge, edited=True)
+    assert shop.blocking(TEXT) == [2, 3]
+    assert shop.blocking("# My comment\n" + shop.text()) == []
+
+
+def test_the_origin_stays_with_its_generation_when_older_ones_expire(shop, monkeypatch):
+    monkeypatch.setattr(history_rows, "MAX_GENERATIONS", 3)
+    for port in (2, 3, 4):
+        shop.set_port(port)
+    assert [shop.store.origin("shop", number) for number in (1, 2, 3, 4)] == [None, "edit", "edit", "edit"]
+
+
+def test_an_edit_that_overtakes_an_apply_is_not_undone(shop):
+    pending = [lambda: shop.set_port(81)]
+
+    def commit_late(write):
+        while pending:
+            pending.pop()()
+        return shop.store.commit(write)
+
+    store = Mock(wraps=shop.store, commit=commit_late)
+    writer = TopologyWriter(store, Mock(), Mock(prepare=prepare), Mock(), Mock())
+    with pytest.raises(Conflict, match=r"would undo generation 2 \(ACL web changed"):
+        writer.apply(DocumentRequest(shop.parse(with_port(82))), origin="file", overwrite=False)
+    assert shop.text() == with_port(81)

@@ -64,7 +64,7 @@ def plan_file(
     document = TopologyDocument(topology=loaded.require(), sources=loaded.sources)
     findings = loaded.warnings
     try:
-        plan = client.plan(document, flows=flows, impact=impact)
+        plan = client.plan(document, flows=flows, impact=impact, file=file)
         findings = without_accepted(findings, plan)
     finally:
         print_findings(finding_lines(map(str, findings), findings, verbose=verbose))

@@ -21,7 +21,7 @@ from vswitchctl.intent.topologies.history import (
 )
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import GENERATION, HISTORY
-from vswitchctl.model.state.intent import Generation, GenerationKind
+from vswitchctl.model.state.intent import Generation, GenerationKind, Origin
 from vswitchctl.runtime.differences import without_keys
 
 UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
@@ -29,9 +29,6 @@ UNKNOWN_SUMMARY = "no details are available, because an older version of vswitch
 
 NEW_GENERATION = "next"
 """The name by which later operations of a transaction refer to the row of the new generation."""
-
-_NEWEST_PATCH = encode_patch({"merge": {}, "era": "current"})
-"""The newest generation needs no patch, so its own one only records that this release has stored it."""
 
 INDIRECT = "indirect:"
 """The prefix of the digest of a text that was applied by the web UI or by a rollback."""
@@ -90,6 +87,11 @@ class StoredHistory:
         """Return the patch that turns version `number + 1` of the topology back into version `number`."""
         return decode_patch(self.rows[number].back)
 
+    def origin(self, number: int) -> Origin | None:
+        """Return the recorded origin of a generation, or None if it has none or is not in the history."""
+        has_patch = number in self.rows and self.rows[number].back
+        return self.back(number).get("origin") if has_patch else None
+
     def form(self, now: Form, number: int) -> Form:
         """Reconstruct the topology document of generation `number` from the latest document, `now`."""
         for generation in range(self.latest - 1, number - 1, -1):
@@ -144,6 +146,7 @@ class Step:
     host: str
     by: str
     back: Patch
+    origin: Origin | None = None
 
 
 def next_generation(generation: int, past: StoredHistory | None) -> int:
@@ -168,7 +171,7 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         summary=step.summary,
         host=step.host,
         by=step.by,
-        back=_NEWEST_PATCH,
+        back=_newest_patch(step.origin),
     )
     is_continuous = past is not None and past.fits(step.before)
     inserts = [new_generation]
@@ -199,7 +202,8 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         deleted, preserve_text = _expire(past, expired)
         mutations.append(["generations", "delete", ["set", [_uuid(row) for row in deleted]]])
     previous_row = past.rows[past.latest]  # The history is continuous, so this is the previous version.
-    back = encode_patch({**step.back, "era": "current" if previous_row.back else "upgraded"})
+    era = "current" if previous_row.back else "upgraded"
+    back = _encode_with_origin({**step.back, "era": era}, past.origin(past.latest))
     return [
         guard,
         *inserts,
@@ -208,6 +212,22 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         _row_operation(past.row, HISTORY, "update", row=columns),
         _row_operation(past.row, HISTORY, "mutate", mutations=mutations),
     ]
+
+
+def _newest_patch(origin: Origin | None) -> str:
+    """Return the patch of the newest generation, which has nothing to undo and only holds its records."""
+    return _encode_with_origin({"merge": {}, "era": "current"}, origin)
+
+
+def _encode_with_origin(patch: Patch, origin: Origin | None) -> str:
+    return encode_patch(patch if origin is None else {**patch, "origin": origin})
+
+
+def record_file_operations(past: StoredHistory) -> list[Operation]:
+    """Return the operations which record that a user's file has matched the newest generation."""
+    if past.origin(past.latest) in (None, "file"):
+        return []
+    return [_row_operation(past.rows[past.latest], GENERATION, "update", row={"back": _newest_patch("file")})]
 
 
 def _expire(past: StoredHistory, numbers: list[int]) -> tuple[list[Any], list[Operation]]:

@@ -46,6 +46,7 @@ from vswitchctl.intent.topologies.history_rows import (
     StoredHistory,
     add_generation_operations,
     next_generation,
+    record_file_operations,
     replace_patch_operations,
 )
 from vswitchctl.intent.topologies.line_shifts import (
@@ -61,7 +62,7 @@ from vswitchctl.intent.topologies.rows import Part
 from vswitchctl.intent.topologies.text_rows import EncryptedText, text_operations
 from vswitchctl.intent.topologies.upgrade_rows import change_as_written, upgrade_columns, with_keys_of
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
-from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
+from vswitchctl.model.state.intent import GenerationKind, Origin, Stored, Unconfirmed
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, flat_sources, source_changes
@@ -82,6 +83,8 @@ class TopologyWrite:
     """The generation to replace, or 0 if the topology must be new."""
     text: EncryptedText | None = None
     """The file from which the document was parsed. A rollback uses the text of its generation instead."""
+    origin: Origin | None = None
+    """The origin of a complete document. A change of a single entity is always an edit."""
     confirm: int | None = None
     """The number of seconds after which the change is rolled back unless it is confirmed."""
     rolled_back_to: int | None = None
@@ -168,10 +171,11 @@ class WriteCommand(UserWrite):
             transaction.append(revision_guard(old_rows))
         if before is not None and is_new_generation:
             transaction += self._follow_up_operations(tables, prepared, before, after)
-        if self._request.text is not None:
-            is_in_history = is_new_generation or (past is not None and past.fits(generation))
-            if is_in_history:
-                transaction += text_operations(self._request.text, generation, past)
+        is_in_history = is_new_generation or (past is not None and past.fits(generation))
+        if self._request.text is not None and is_in_history:
+            transaction += text_operations(self._request.text, generation, past)
+        if self._request.origin == "file" and past is not None and is_in_history and not is_new_generation:
+            transaction += record_file_operations(past)
 
         if old_rows is None:
             self._replica.expect(rows)
@@ -332,6 +336,7 @@ class WriteCommand(UserWrite):
             host=self._host,
             by=self._user,
             back=patch,
+            origin=self._request.origin if self.is_document else "edit",
         )
         return add_generation_operations(step, past)
 

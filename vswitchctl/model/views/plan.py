@@ -408,6 +408,13 @@ class UndoneGeneration(View):
     time: datetime | None = Field(None, description="The time at which the generation was stored.")
     by: str = Field("", description="The caller that made the change.")
     summary: str = Field(description="A one-line summary of the change.")
+    needs_overwrite: bool = Field(
+        False,
+        description=(
+            "True if the change came from the web UI, the API or a command such as `acl add`. An apply then "
+            "needs the parameter `overwrite`."
+        ),
+    )
 
 
 class PlanView(WithWarnings):
