@@ -15,6 +15,7 @@ from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
+from vswitchctl.model.ip_protocols import SCTP
 from vswitchctl.shell_words import shell_word
 
 if TYPE_CHECKING:
@@ -138,6 +139,8 @@ def add(
             print_text(f"added rule {number} to ACL {name}: {action} {direction} {rule_words(rule)}")
         finish(client, operation, timeout if wait else None, json, plan)
     if not json:
+        if not rule.stateful and action == "allow":
+            note_line("an SCTP rule is stateless, so its replies need a rule if their direction has rules")
         note_line("add the rule to your topology file too, or the next apply of that file will remove it")
 
 
@@ -155,7 +158,10 @@ def _service(ports: dict[str, str | None], icmp: bool, protocol: str | None) -> 
             "a rule can match only one protocol",
             "give only one of --tcp, --udp, --sctp, --icmp and --protocol, and add a rule for each protocol",
         )
-    return chosen[0] if chosen else {}
+    service = chosen[0] if chosen else {}
+    if service.get("protocol") in ("sctp", SCTP):
+        service["stateful"] = False  # The switch does not track SCTP by its ports.
+    return service
 
 
 def _build_rule(fields: dict[str, Any]) -> Rule:
