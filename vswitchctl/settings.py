@@ -348,6 +348,16 @@ class Settings(BaseModel):
         }
         super().__init__(**{**variables, **given})
 
+    @field_validator("connection_limits", "ftp_helpers", "log_format", mode="before")
+    @classmethod
+    def _in_lower_case(cls, choice: object) -> str:
+        return str(choice).lower()
+
+    @field_validator("log_level", mode="before")
+    @classmethod
+    def _in_upper_case(cls, level: object) -> str:
+        return str(level).upper()
+
     @field_validator("intent_remote")
     @classmethod
     def _check_intent_remote(cls, remote: str) -> str:

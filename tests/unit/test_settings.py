@@ -145,3 +145,9 @@ def test_settings_of_a_former_daemon_are_kept_but_for_those_that_are_given(tmp_p
 
     assert (found.api_listen, found.log_level) == ("[::1]:8443", "ERROR")
     assert found.api_cert == tmp_path / "b" / "host.crt", "what was a default follows the others"
+
+
+def test_a_choice_can_be_written_in_any_case() -> None:
+    settings = Settings(ftp_helpers="Off", connection_limits="ALWAYS", log_format="JSON", log_level="warning")
+    chosen = settings.ftp_helpers, settings.connection_limits, settings.log_format, settings.log_level
+    assert chosen == ("off", "always", "json", "WARNING")
