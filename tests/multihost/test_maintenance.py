@@ -133,12 +133,12 @@ def assert_no_wait_for_harmless_changes(site: Lab) -> None:
             assert reply.json()["absent_hosts"] == is_asked * ["hv2"]
 
 
-def test_an_empty_list_of_destinations_gives_a_warning(site: Lab) -> None:
+def test_an_empty_list_of_destinations_is_refused(site: Lab) -> None:
     wait_until_healthy(site)
     move_guest(site, "hv3")
     with rest(site.machine("hv3").path(API_SOCKET)) as http:
-        reply = http.post("/evacuation", json={"to": []}, timeout=60)
-    assert "the list of destinations is empty" in reply.text and '"done"' in reply.text
+        assert http.post("/evacuation", json={"to": []}, timeout=60).status_code == 422
+        assert '"done"' in http.post("/evacuation", json={}, timeout=60).text
     until(lambda: "guest" in site.run("hv1", "ip", "netns") and guest_answers(site), "hv1 has the guest")
 
 

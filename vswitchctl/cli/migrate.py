@@ -321,7 +321,7 @@ def evacuate(
         skip_port_check=skip_port_check,
         force=force,
     )
-    # The request above leaves `to` unset, because the daemon warns about an empty list.
+    # The request above leaves `to` unset, because the daemon refuses an empty list.
     if to:
         migration_options = request.way()
         request = EvacuationRequest(to=tuple(to), parallel=parallel, **migration_options)
