@@ -6,6 +6,7 @@ import pytest
 
 from vswitchctl.reachability.check import decide_assertions
 from vswitchctl.topology.addresses.reservations import JoinedAddresses
+from vswitchctl.topology.graph.mtu import describe_mtu_problem
 from vswitchctl.topology.load import load_text
 
 SITE = """\
@@ -57,3 +58,19 @@ def test_assertions_assume_that_such_a_vm_forges_addresses(value: str, status: s
     text += "expect: {never: [{from: {network: office}, to: {network: web}}]}\n"
     (outcome,) = decide_assertions(load_text(text).require()).values()
     assert outcome.status == status
+
+
+@pytest.mark.parametrize(("xml_mtu", "warns"), [(0, False), (1500, True)])
+def test_the_other_server_may_announce_the_mtu_unless_the_nic_sets_one(xml_mtu: int, warns: bool) -> None:
+    vm = f'pc: {{kind: vm, domain: pc, bridge: br0, interfaces: {{"{MAC}": {{network: office}}}}}}'
+    topology = load_text(SITE.replace("{kind: bridge}", f"{{kind: bridge}}, {vm}")).require()
+    assert bool(describe_mtu_problem(topology, f"pc:{MAC}", xml_mtu, {"office": 1450})) is warns
+
+
+def test_a_forward_to_a_physical_machine_is_not_told_to_reserve_its_address() -> None:
+    uplink = "rack: {kind: uplink, bridge: br0, interface: eno2, network: office}"
+    text = SITE.replace("{kind: bridge}", f"{{kind: bridge}}, {uplink}").replace(
+        "office/dc:80", "10.2.0.200:80"
+    )
+    (error,) = load_text(text).errors
+    assert error.remedy.startswith("NAT cannot lead to a physical machine")
