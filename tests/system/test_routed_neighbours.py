@@ -242,6 +242,7 @@ def test_a_scan_causes_few_requests_and_disturbs_no_other_machine(site: Stack, p
                 assert reaches("web1", known)
         requests = [frame for frame in received(listener) if frame[0] & 1]
         seconds = int(time.monotonic() - start) + 1
+    assert "unknown addresses per second in network office" in " ".join(site.call("status").stdout.split())
     assert MAX_REQUESTS // 2 < len(requests) <= (MAX_REQUESTS + 4) * seconds
     assert site.ofctl("dump-flows", "br-web", f"table={OUTER_LEARNED.id}").count("priority=1,") < 12
 
@@ -270,10 +271,9 @@ def test_the_commands_know_these_machines(site: Stack) -> None:
     assert site.json("trace", "web1", FREE[0])["forth"]["reached"] == ["free:eth0"]
     assert site.json("trace", NAS[0], "web1", "--tcp", "80")["sentence"].endswith("the reply comes back")
     for address in ("10.2.0.77", "fd00:2::77"):
-        assert (
-            f"not yet learned the MAC address of neighbour {address}"
-            in site.json("trace", "web1", address)["sentence"]
-        )
+        sentence = site.json("trace", "web1", address, code=1)["sentence"]
+        assert f"not yet learned the MAC address of neighbour {address}" in sentence
+        assert "the reply comes back" not in sentence
     assert "has not yet learned which endpoint" in site.cli("trace", "blue1", "10.2.0.77", code=1)
     assert "knows no interface" in site.cli("trace", "web1", "10.2.0.40", code=2)
     assert "the flows match the topology" in site.cli("verify", "open")

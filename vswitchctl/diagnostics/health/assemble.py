@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.health.feature_hooks import HealthHooks, HealthSourc
 from vswitchctl.diagnostics.health.foreign_flows import observe_foreign_flows
 from vswitchctl.diagnostics.health.libvirt import observe_libvirt
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
+from vswitchctl.diagnostics.health.scans import find_scans
 from vswitchctl.diagnostics.health.state_disk import find_disk_faults
 from vswitchctl.diagnostics.health.upgrade_keys import find_exposures
 from vswitchctl.diagnostics.health.vm_interfaces import InterfaceObserver
@@ -52,6 +53,7 @@ def create_health_checks(
         Check(NamespaceObserver(loop).observe, ("switch",)),
         check_on_request(check_own_routes),
         Check(find_exposures),
+        Check(partial(find_scans, loop)),
         Check(observe_foreign_flows, ("switch",)),
         *(check for feature in features for check in feature.checks),
         *further,

@@ -113,7 +113,10 @@ class Judge(FlowOrigins):
         if goal.floating and walk.unresolved:  # Perhaps no endpoint has the virtual IP.
             sentence = f"{source.name} can reach {' or '.join(sorted(reached))}"
             return self._allowed(walk, step, sentence)._replace(verdict="unknown", decided=step)
-        return self._allowed(walk, step, _describe_delivery(source, reached, to, goal))
+        decision = self._allowed(walk, step, _describe_delivery(source, reached, to, goal))
+        if walk.unanswered:  # Perhaps no machine on the LAN has the address.
+            return decision._replace(verdict="unknown", decided=step)
+        return decision
 
     def _explain_miss(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination

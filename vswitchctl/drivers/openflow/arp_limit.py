@@ -39,6 +39,8 @@ class ArpLimit:
         # The time of each recent request, oldest first, by (budget, network, target address).
         self._sent = OrderedDict[tuple[Budget, int, tuple[int, ...]], float]()
         self._used = Counter[Budget]()
+        self.exhausted: dict[tuple[str, int], float] = {}
+        """When the limit last refused a request, by the bridge and the tag of the network that it was for."""
 
     def admit(self, packet: PacketIn, now: float) -> bool:
         """Return whether the rate limit allows sending an ARP request for this packet.
@@ -54,7 +56,10 @@ class ArpLimit:
         budget = packet.bridge, packet.share, packet.register(NEXT_HOP_MAC)
         words = NEXT_HOP_WORDS if version_of(packet.data) == 6 else NEXT_HOP_WORDS[:1]
         request = budget, packet.register(NETWORK), tuple(map(packet.register, words))
-        if request in self._sent or self._used[budget] >= MAX_REQUESTS:
+        if request in self._sent:
+            return False
+        if self._used[budget] >= MAX_REQUESTS:
+            self.exhausted[packet.bridge, packet.register(NETWORK)] = now
             return False
         self._sent[request] = now
         self._used[budget] += 1

@@ -266,6 +266,10 @@ class OpenFlowDriver:
                 add_counts(counts_by_cookie, body)
         return BridgeCounts(ports, flows_per_table, counts_by_cookie, time.monotonic())
 
+    def exhausted_requests(self) -> dict[tuple[str, int], float]:
+        """Return when a tenant last exceeded its ARP requests, by the bridge and the tag of the network."""
+        return {} if self._packets is None else self._packets.exhausted_requests()
+
     def waiting_packets(self) -> tuple[int, int]:
         """Return the number of queued packet-ins and the total number that the queue has dropped."""
         return (0, 0) if self._packets is None else (self._packets.waiting, self._packets.dropped)

@@ -192,6 +192,7 @@ class PacketIns:
         self._changed = threading.Condition()
         self._ending = False
         self._dropped = 0
+        self._arp_limit = ArpLimit()
         self.listeners: list[tuple[int, Callable[[PacketIn], None]]] = []
         """Pairs of an opcode and a callback. Packets with other opcodes go to the default handler."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
@@ -208,6 +209,10 @@ class PacketIns:
         """Return the number of queued packet-ins."""
         with self._changed:
             return len(self._waiting)
+
+    def exhausted_requests(self) -> dict[tuple[str, int], float]:
+        """Return a copy of `ArpLimit.exhausted`. Copying a dict is atomic, so any thread may ask."""
+        return self._arp_limit.exhausted.copy()
 
     def put(self, bridge: str, data: bytes) -> None:
         """Queue a packet-in without blocking. The thread of an OpenFlow session calls this method."""
@@ -226,12 +231,11 @@ class PacketIns:
         self._thread.join()
 
     def _run(self) -> None:
-        arp_limit = ArpLimit()
         while (item := self._next()) is not None:
             packet = parse_packet_in(*item)
             if packet is None:
                 continue
-            if asks_whole_network(packet) and not arp_limit.admit(packet, time.monotonic()):
+            if asks_whole_network(packet) and not self._arp_limit.admit(packet, time.monotonic()):
                 continue
             listeners = [listener for kind, listener in tuple(self.listeners) if kind == packet.opcode]
             if listeners:
