@@ -34,8 +34,13 @@ class RollbackDeadlines:
         )
         self._deadlines = [saved for saved in self._file.read() or () if saved.boot == self._boot]
 
-    def follow(self, waiting: Collection[Unconfirmed]) -> dict[Unconfirmed, float]:
-        """Return the deadline of each change on the boot clock, and forget all other changes."""
+    def follow(
+        self, waiting: Collection[Unconfirmed], *, is_catching_up: bool = False
+    ) -> dict[Unconfirmed, float]:
+        """Return the deadline of each change on the boot clock, and forget all other changes.
+
+        With `is_catching_up`, an unknown change may have been made long before this daemon started.
+        """
         known = {(deadline.topology, deadline.until): deadline.due for deadline in self._deadlines}
         due_times = {}
         self._deadlines = []
@@ -43,21 +48,21 @@ class RollbackDeadlines:
             until = change.until.timestamp()
             due = known.get((change.topology, until))
             if due is None:
-                due = self._choose_deadline(change)
+                due = self._choose_deadline(change, is_catching_up)
             due_times[change] = due
             self._deadlines.append(_Deadline(self._boot, change.topology, until, due))
         self._file.save(self._deadlines)
         return due_times
 
-    def _choose_deadline(self, change: Unconfirmed) -> float:
+    def _choose_deadline(self, change: Unconfirmed, is_catching_up: bool) -> float:
         timer = change.timer
         seconds_by_date = change.until.timestamp() - time.time()
         if timer is None:
             return since_boot() + seconds_by_date
-        if change.host != self._host:
+        if change.host != self._host and not is_catching_up:
             # The other host's date may differ from ours, so the time begins when this host sees the change.
             return since_boot() + timer.seconds
-        if timer.boot == self._boot:
+        if change.host == self._host and timer.boot == self._boot:
             return timer.due
         # Only the date can tell how long this host was off.
         return since_boot() + min(seconds_by_date, timer.seconds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Protocol
@@ -36,12 +37,18 @@ Normally, the host that made the change rolls it back. The other hosts step in i
 connection.
 """
 
+CATCH_UP_SECONDS = scaled(2.0)
+"""A member serves its old rows as soon as it sees a leader, and has the rest within this many seconds."""
+
 MAX_NAMED_INTERRUPTIONS = 20
 """The event of a rollback names this many interruptions, and counts the others."""
 
 
 class Store(Protocol):
     """The intent database."""
+
+    @property
+    def loaded(self) -> bool: ...
 
     def unconfirmed(self) -> Collection[Unconfirmed]: ...
 
@@ -75,11 +82,17 @@ class UnconfirmedChanges(DatabaseWorker):
         self._deadlines = RollbackDeadlines(host, run_dir)
         self._handled: frozenset[Unconfirmed] = frozenset()
         self._last_error = ""
+        self._caught_up_at = math.inf
+        self._is_catching_up = True
 
     def _look(self) -> float:
         """Roll back the expired changes, and return the number of seconds until the next check."""
+        now = since_boot()
+        if self._store.loaded:
+            self._caught_up_at = min(self._caught_up_at, now + CATCH_UP_SECONDS)
         waiting = frozenset(self._store.unconfirmed())
-        deadlines = self._deadlines.follow(waiting)
+        deadlines = self._deadlines.follow(waiting, is_catching_up=self._is_catching_up)
+        self._is_catching_up = now < self._caught_up_at
         self._handled &= waiting
         for change in sorted(waiting - self._handled):
             if self._seconds_until_rollback(change, deadlines[change]) <= 0:
@@ -89,6 +102,8 @@ class UnconfirmedChanges(DatabaseWorker):
             self._seconds_until_rollback(change, deadlines[change]) or RETRY_INTERVAL
             for change in waiting - self._handled
         ]
+        if self._is_catching_up:
+            delays.append(CATCH_UP_SECONDS)
         return min([LOOK_INTERVAL, *delays])
 
     def _seconds_until_rollback(self, change: Unconfirmed, deadline: float) -> float:

@@ -26,6 +26,8 @@ LATE = Unconfirmed("trial", 2, 1, datetime.now(UTC) - timedelta(hours=1), "hv1")
 class Rows(list[Unconfirmed]):
     """The database's rows. read: set once they were."""
 
+    loaded = True
+
     def __init__(self) -> None:
         self.read = threading.Event()
 
@@ -129,14 +131,30 @@ def test_a_change_without_a_timer_needs_the_date_only_once(
         clocks.date -= 3600
 
 
+@pytest.mark.parametrize("host", ["hv1", "hv2"])
 @pytest.mark.parametrize(("passed", "left"), [(40, 20), (100, -40), (-3600, 60)])
 def test_after_a_boot_the_date_counts_but_grants_no_extra_time(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, passed: int, left: int
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, host: str, passed: int, left: int
 ) -> None:
     clocks = Clocks(monkeypatch)
-    change = clocks.change("hv1")
+    change = clocks.change(host)
     RollbackDeadlines("hv1", tmp_path).follow([change])
     clocks.boot = "second"
     clocks.uptime = 5
     clocks.date += passed
-    assert RollbackDeadlines("hv1", tmp_path).follow([change]) == {change: 5 + left}
+    assert RollbackDeadlines("hv1", tmp_path).follow([change], is_catching_up=True) == {change: 5 + left}
+
+
+def test_an_expired_change_that_a_lagging_member_receives_after_a_boot_gets_no_new_time(
+    tmp_path: Path,
+) -> None:
+    rows = Rows()
+    rolled_back = threading.Event()
+    changes = UnconfirmedChanges("hv2", rows, lambda _: rolled_back.set(), lambda _: (), Journal(), tmp_path)
+    changes.start()
+    try:
+        assert rows.read.wait(10)
+        rows.append(LATE._replace(timer=RollbackTimer(600, "earlier", 7.0)))
+        assert rolled_back.wait(60)
+    finally:
+        changes.close()
