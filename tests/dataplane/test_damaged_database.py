@@ -2,12 +2,15 @@
 
 import random
 import shlex
+from contextlib import closing
 
 import pytest
 
 from tests.support.commands import run
 from tests.support.database.cluster_hosts import hosts, unite
+from tests.support.database.log_damage import DAMAGES
 from tests.support.waiting import until
+from vswitchctl.cluster.database.log_watch import LogWatch
 from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.drivers.processes.damaged_intent import DamagedDatabase
 from vswitchctl.drivers.processes.database_copy import (
@@ -144,31 +147,66 @@ def test_a_running_server_replaces_a_damaged_file_before_it_stops(server):
     assert topologies(server) == NAMES
 
 
-def test_a_member_gets_its_lost_changes_from_the_others():
+def store_topologies(member):
+    for name in sorted(NAMES):
+        row = {"name": name, "generation": 1, "revision": 1}
+        transact(member.remote, DATABASE, [{"op": "insert", "table": "Topology", "row": row}])
+
+
+def damage_after_stop(member, damage):
+    server = IntentServer(member.settings)
+    until(lambda: topologies(server) == NAMES, "the member has the changes")
+    with closing(LogWatch(member.settings)) as watch:
+        watch.start()
+        until(server.rejoin.membership.read, "the member has noted the others")
+    server.down()
+    DAMAGES[damage](server.file, server.file.read_bytes().index(b"third"))
+    return server
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_a_member_gets_its_lost_changes_from_the_others_as_a_new_server(damage):
     with hosts(3) as members:
         unite(*members)
-        founder, second, third = members
-        for name in sorted(NAMES):
-            row = {"name": name, "generation": 1, "revision": 1}
-            transact(founder.remote, DATABASE, [{"op": "insert", "table": "Topology", "row": row}])
-        for member in (founder, second):
-            server = IntentServer(member.settings)
-            until(lambda server=server: topologies(server) == NAMES, "the member has the changes")
-            server.down()
-            server.file.write_bytes(
-                flipped(server.file.read_bytes(), server.file.read_bytes().index(b"second"))
-            )
-            server.up()
-            until(lambda server=server: topologies(server) == NAMES, "the others have sent the changes")
-            assert len(list(server.file.parent.glob("backups/intent.db.damaged-*"))) == 1
-
-        server = IntentServer(third.settings)
-        server.down()
-        server.file.unlink()
-        with pytest.raises(DamagedDatabase, match=r"is missing.*db join --replace"):
-            server.up()
-        third.db.join(third.address, [founder.address], replace=True)
+        founder = members[0]
+        store_topologies(founder)
+        old_ids = {member.id for member in founder.db.status().members}
+        server = damage_after_stop(founder, damage)
+        server.up()
+        until(lambda: founder.db.maintain(founder.db.status()) is None, "the member has joined again")
         assert topologies(server) == NAMES
+        view = founder.db.status()
+        assert not view.is_rejoining
+        assert [member.id in old_ids for member in view.members] == [False, True, True]
+
+
+@pytest.mark.parametrize("recovered", [0, 2], ids=["on a damaged member", "on the intact member"])
+def test_two_damaged_members_wait_until_the_user_chooses_a_copy(recovered):
+    with hosts(3) as members:
+        unite(*members)
+        store_topologies(members[0])
+        for member in members:
+            until(
+                lambda member=member: topologies(IntentServer(member.settings)) == NAMES, "it has the changes"
+            )
+        servers = [damage_after_stop(member, "a zeroed end") for member in members[:2]]
+        for server in servers:
+            server.up()
+        assert not servers[0].wait(5, "==", {"connected": True})
+        chosen, other = members[recovered], members[1]
+        chosen.db.init(chosen.address, recover=True)
+        other.db.join(other.address, [chosen.address], replace=True)
+        assert topologies(servers[1]) == (NAMES if recovered else {"first", "second"})
+        assert not other.db.status().is_rejoining
+
+
+def test_joining_twice_keeps_the_first_replaced_log():
+    with hosts(3) as members:
+        unite(*members)
+        founder, second, _ = members
+        first_copy = second.db.join(second.address, [founder.address], replace=True).read_bytes()
+        second.db.join(second.address, [founder.address], replace=True)
+        assert [copy.read_bytes() for copy in second.file.parent.glob("backups/*")] == [first_copy]
 
 
 def test_the_private_switch_starts_after_a_torn_write_but_not_after_damage(settings, host_ns):

@@ -143,15 +143,16 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
             damage_the_log()
             third.kill()
         member = rf"vswitchctl db join --replace {third.place} .*{first.place}"
-        for command in (third.embedded.up_intent, third.db.status, third.db.leave):
+        for command in (third.db.status, third.db.leave):
             with pytest.raises(
                 (UserError, Unreachable), match="ovsdb-server cannot start, because this host's Raft log"
             ) as caught:
                 command()
-            assert re.search(member, caught.value.remedy)
+            assert re.search(f"{member}.* saves it as", caught.value.remedy)
 
         assert read_topology_names(third.file) == {"l"}, "what a join would remove is known all the same"
-        third.db.join(third.address, [first.address], replace=True)
+        third.embedded.up_intent()
+        until(lambda: third.db.maintain(third.db.status()) is None, "the member has joined again")
 
         write(1)
         assert said(third) == ""

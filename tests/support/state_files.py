@@ -22,6 +22,7 @@ from vswitchctl.daemon.host_name import NameKeeper
 from vswitchctl.drivers.netlink import link_state
 from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
 from vswitchctl.drivers.processes import program_files, restart_log
+from vswitchctl.drivers.processes.rejoin import Membership, Rejoin
 from vswitchctl.features.acl.audit.records import Reading, Record, RecordFiles
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus, _Original
@@ -41,6 +42,7 @@ from vswitchctl.settings import read_saved_name
 
 OWNER = Owner("shop", "routers/edge")
 HINTS = {"hv2": ip_address("192.0.2.2"), "hv3": ip_address("2001:db8::3")}
+MEMBERSHIP = Membership("5f2c7d1e-8a34-4b6f-9c01-2d3e4f5a6b7c", "ssl:192.0.2.1:6643", ("ssl:192.0.2.2:6643",))
 HOLDERS = [
     (7, Holder(OWNER, "red", subnets=(("10.1.0.0/24", "red/web"),))),
     (["br", "port", 3], Holder(OWNER)),
@@ -85,6 +87,11 @@ SAMPLES = {
     ),
     "members": Sample(
         lambda path: KnownMembers(path).save_hints(HINTS), lambda path: KnownMembers(path).hints(), HINTS
+    ),
+    "raft-members": Sample(
+        lambda path: Rejoin(path / "intent.db").membership.store(MEMBERSHIP),
+        lambda path: Rejoin(path / "intent.db").membership.read(),
+        MEMBERSHIP,
     ),
     "host-name": Sample(
         lambda path: NameKeeper(settings_for(path)).passed(PASS, PASS, None),

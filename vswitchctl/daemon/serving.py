@@ -17,6 +17,7 @@ from vswitchctl.api.status import find_watched_problems
 from vswitchctl.changes.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.cluster.backups.record import expect_backups
 from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.cluster.database.log_watch import LogWatch
 from vswitchctl.cluster.database.member_repair import repair_member
 from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT, LocalMemberMonitor
@@ -201,5 +202,6 @@ def _monitor_process_problems(
         closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT), partial(repair_member, settings)))
     )
     member.start()
+    stack.enter_context(closing(LogWatch(settings))).start()
     membership_problems = start_membership(settings, store, stack)
     return lambda: (*restarts.problems(), *member.problems(), *membership_problems())

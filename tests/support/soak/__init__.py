@@ -5,6 +5,7 @@
 - `operations` and `vms` do what an operator does. `generator` and `edits` make up the contents of the writes.
 - `faults` breaks a part of the lab for the rest of a round.
 - `scenarios` builds the situations that chance would seldom produce.
+- `power_scenarios` cuts the power of the site, damages a member, and starts the hosts in any order.
 - `site_scenarios` renames a host and restores a backup.
 - `assertions` tries to break the assertions of the file, and compares random ones with packets.
 

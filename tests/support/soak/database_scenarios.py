@@ -29,7 +29,7 @@ MAX_ATTEMPTS = 6
 POLL_INTERVAL = 0.005
 
 
-def _acl_write(site: Site, action: str) -> Write:
+def acl_write(site: Site, action: str) -> Write:
     rule = {"direction": "in", "action": action, "description": site.generate.label()}
     return Write(MAIN, "acls", "red-acl0", [rule, ALLOW_OUT], action)
 
@@ -38,14 +38,14 @@ def _acl_write(site: Site, action: str) -> Write:
 def write_to_hanging_member(site):
     """Send a write to a member whose server hangs. It equals its copy, which the others have left behind."""
     hanging, other = site.rng.sample(site.unharmed(MEMBERS), 2)
-    write = _acl_write(site, "deny")
+    write = acl_write(site, "deny")
     site.insist(write, hanging)
     if site.rng.random() < 0.5:
         write = Write(MAIN, "file", value=site.newest(MAIN)[1], note="unchanged")
         site.insist(write, hanging)  # Afterwards, the file does not even change a line number.
     await_convergence(site)  # An unfinished status report would hold up all writes of the daemon.
     site.break_host(hanging, "stop", "db")
-    site.insist(_acl_write(site, "allow"), other)
+    site.insist(acl_write(site, "allow"), other)
     # Send only one write, because a write that reaches the hanging server holds up the next one.
     wait([site.start(partial(site.write, write, hanging))], PATIENCE)
 
@@ -54,7 +54,7 @@ def write_to_hanging_member(site):
 def lose_reply_before_later_write(site):
     """Lose the reply to a write, and change the same ACL again before the first daemon can repeat it."""
     _lose_reply(
-        site, lambda: _acl_write(site, "allow"), lambda leader: site.insist(_acl_write(site, "deny"), leader)
+        site, lambda: acl_write(site, "allow"), lambda leader: site.insist(acl_write(site, "deny"), leader)
     )
 
 
@@ -69,7 +69,7 @@ def lose_reply_to_unrepeatable_write(site):
 
     def conditional_file():
         generation, document = site.newest(MAIN)
-        acl = _acl_write(site, "allow")
+        acl = acl_write(site, "allow")
         changed = repair(document | {"acls": document["acls"] | {acl.name: acl.value}})
         return Write(MAIN, "file", value=changed, note="with If-Match", if_match=generation)
 

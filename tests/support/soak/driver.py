@@ -16,6 +16,7 @@ from tests.support.soak import (  # noqa: F401  They register steps.
     database_scenarios,
     faults,
     operations,
+    power_scenarios,
     site_scenarios,
     vms,
 )

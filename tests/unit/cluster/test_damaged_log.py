@@ -11,6 +11,7 @@ import pytest
 
 from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer, schema_file
+from vswitchctl.drivers.processes.member_file import REJOIN_CAVEAT
 from vswitchctl.errors import UserError
 from vswitchctl.settings import Settings
 
@@ -46,7 +47,7 @@ def test_the_only_member_is_told_to_restore_a_backup(tmp_path: Path) -> None:
 def test_one_of_several_members_is_told_to_copy_from_the_others(tmp_path: Path) -> None:
     servers = {f"00000000-0000-4000-8000-00000000000{n}": address for n, address in enumerate((LOCAL, OTHER))}
     text = remedy(tmp_path, record(term=1, index=9, servers=servers))
-    assert text.endswith(f"vswitchctl db join --replace {LOCAL} {OTHER}")
+    assert text.endswith(f"vswitchctl db join --replace {LOCAL} {OTHER}. {REJOIN_CAVEAT}")
 
 
 def test_a_log_whose_members_cannot_be_read_gets_both_remedies(tmp_path: Path) -> None:

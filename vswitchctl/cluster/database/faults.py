@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from vswitchctl.drivers.host_firewall import describe_opening_ports
+from vswitchctl.drivers.processes.member_file import REJOIN_CAVEAT
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.views.database import FAILED, ClusterView
@@ -45,7 +46,20 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
             "free some space on the disk",
             concern=concerning("disk", extent=-cluster.free, margin=cluster.free / 10),
         )
-    if cluster.state == FAILED:
+    if cluster.is_rejoining and not cluster.writable:
+        yield Fault(
+            Health.DOWN,
+            (
+                f"the database file {cluster.file} has lost changes, so this member does not vote until a "
+                "majority of the cluster without it has sent it the database"
+            ),
+            (
+                "start the other members, and this member catches up by itself. If too many of them are "
+                "damaged or lost, follow 'Recover from a damaged database' in "
+                "docs/how-to/back-up-the-database.md"
+            ),
+        )
+    elif cluster.state == FAILED:
         others = " ".join(member.address for member in cluster.members if not member.here)
         rejoin_command = f"vswitchctl db join --replace --yes {_local_address(cluster)} {others}"
         yield Fault(
@@ -55,7 +69,8 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
                 "database log and no longer stores changes"
             ),
             "mend the disk as 'vswitchctl doctor' advises on the member's host, so that its daemon can "
-            "restart the server" + (f". If it stays failed, run: {rejoin_command}" if others else ""),
+            "restart the server"
+            + (f". If it stays failed, run: {rejoin_command}. {REJOIN_CAVEAT}" if others else ""),
         )
     elif cluster.writable and cluster.damage:
         yield Fault(
@@ -81,7 +96,7 @@ def faults(
     """
     yield from find_local_faults(cluster)
     if not cluster.writable:
-        if cluster.state != FAILED:
+        if cluster.state != FAILED and not cluster.is_rejoining:
             yield _unwritable_fault(cluster)
         return
     unreachable = [member.address for member in cluster.members if not member.reachable]
@@ -175,8 +190,9 @@ def _unwritable_fault(cluster: ClusterView) -> Fault:
         ),
         (
             "start the unreachable members with 'sudo vswitchctl up' on their hosts, or repair the "
-            "network. If the members have new addresses, use 'vswitchctl cluster set-address'. If they are "
-            "permanently lost, run 'vswitchctl db init --recover "
+            "network. A member whose database is damaged counts as unreachable, as 'vswitchctl db status' on "
+            "its host says. If the members have new addresses, use 'vswitchctl cluster set-address'. If they "
+            "are permanently lost, run 'vswitchctl db init --recover "
             f"{_local_address(cluster)}'. Do not use --recover if the members "
             "can return, because you would get two "
             "separate clusters"

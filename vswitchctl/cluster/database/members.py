@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import shutil
 import time
 from collections.abc import Callable, Sequence
@@ -26,14 +27,21 @@ from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import COMMAND_TIMEOUT, IntentServer, schema_file
-from vswitchctl.drivers.processes.member_file import find_log_fault, read_topology_names, write_standalone
+from vswitchctl.drivers.processes.member_file import (
+    REJOIN_CAVEAT,
+    find_log_fault,
+    read_topology_names,
+    write_standalone,
+)
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.settings import Settings, make_private
+from vswitchctl.settings import BACKUPS_DIRECTORY, Settings, make_private
+
+LOG = logging.getLogger(__name__)
 
 JOIN_SECONDS: Final = scaled(60.0)
 """The number of seconds that a host may take to receive the whole database when it joins the cluster."""
@@ -83,11 +91,25 @@ class Cluster:
                     "cannot recover the cluster: this host is not a member of a cluster", "omit --recover"
                 )
             self._server.check_place(listen_address, first=True)
+            source = self._find_log_to_recover() if recover else self._server.file
             saved_file = self._replace_file(
-                lambda draft, old: _create_cluster_file(draft, old, listen_address), "before-cluster"
+                lambda draft, _: _create_cluster_file(draft, source, listen_address), "before-cluster"
             )
             self._server.open_gate()
             return saved_file
+
+    def _find_log_to_recover(self) -> Path:
+        """Return this member's log, or what was left of it if the member still waits for the others."""
+        rejoin = self._server.rejoin
+        if not rejoin.is_pending or rejoin.has_joined():
+            return self._server.file
+        if not rejoin.intact_part.exists():
+            raise UserError(
+                "cannot recover the cluster: nothing is left of this member's database",
+                "run the command on another member, or follow 'Restore a site after a total loss' in "
+                "docs/how-to/back-up-the-database.md",
+            )
+        return rejoin.intact_part
 
     def join(self, address: str, remotes: Sequence[str], *, replace: bool = False) -> Path | None:
         """Add this host to an existing database cluster.
@@ -113,7 +135,7 @@ class Cluster:
             )
             self._server.upgrade_schema()
             self._server.open_gate()
-            self._remove_old_member(listen_address)
+            self._remove_old_member(self.status())
             return saved_file if saved_file.exists() else None
 
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
@@ -232,19 +254,36 @@ class Cluster:
         if not self._server.clustered:
             return ClusterView(kind="file", state="", **common)
         raft = self.raft_status()
-        damage = find_log_fault(self._server.file)
-        return ClusterView(kind="cluster", damage=damage, **raft._asdict(), **common)
+        damage = "" if raft.state == JOINING else find_log_fault(self._server.file)
+        is_rejoining = self._server.rejoin.is_pending
+        return ClusterView(
+            kind="cluster", damage=damage, is_rejoining=is_rejoining, **raft._asdict(), **common
+        )
 
     def maintain(self, view: ClusterView) -> float | None:
         """Do the upkeep that the server needs in the state `view`. Raises Unreachable or UserError.
 
         Return the seconds after which the caller should try again, or None if nothing is waiting.
         """
+        if view.is_rejoining:
+            if view.writable:
+                self._finish_rejoin()
+            if self._server.rejoin.is_pending:
+                return ELECTION_TIMEOUT
+        if view.writable:
+            self._remove_old_member(view)
         if view.role == "leader":
             wait = adjust_election_timer(self._server, view.election_timer_ms, self._settings.election_timer)
             if wait:
                 return wait
         return restart_if_updated(self._settings, view)
+
+    def _finish_rejoin(self) -> None:
+        with lock_directory(self._settings.run_dir):
+            if self._server.rejoin.is_pending and self._server.rejoin.has_joined():
+                self._server.upgrade_schema()
+                self._server.rejoin.finish()
+                LOG.warning("this member has received the whole database, and votes again")
 
     def raft_status(self) -> RaftStatus:
         """Return this member's Raft state without checking its log. Raises Unreachable or UserError."""
@@ -297,8 +336,8 @@ class Cluster:
                 "this host is already a member of a cluster",
                 (
                     "inspect the cluster with 'vswitchctl db status', or leave the cluster with "
-                    "'vswitchctl db leave'. To discard the data of this member and copy the data from the "
-                    "other members, run 'vswitchctl db join' with --replace"
+                    "'vswitchctl db leave'. To copy the database from the other members, run 'vswitchctl db "
+                    f"join' with --replace. {REJOIN_CAVEAT}"
                 ),
             )
 
@@ -334,6 +373,7 @@ class Cluster:
         new_file = file.with_name(f"{file.name}.new")
         saved_file = file.with_name(f"{file.name}.{backup_suffix}")
         make_private(file.parent)
+        _keep_earlier_log(saved_file)
         for path in (new_file, saved_file):
             path.unlink(missing_ok=True)
         self._server.down()
@@ -392,18 +432,19 @@ class Cluster:
                     f"cannot remove {member} from the cluster: {fault.reason}",
                     (
                         f"{fault.remedy}. To move this host to another cluster, run: vswitchctl db join "
-                        "--replace"
+                        f"--replace. {REJOIN_CAVEAT}"
                     ),
                 )
 
-    def _remove_old_member(self, listen_address: ServerAddress) -> None:
+    def _remove_old_member(self, view: ClusterView) -> None:
         """Remove this host's old entry from the Raft member list after the host rejoins the cluster.
 
         Otherwise, the host would count twice when the quorum is calculated. Raises Unreachable if the removal
         times out.
         """
-        for member in self.status().members:
-            if not member.here and _has_address(member, str(listen_address)):
+        own_addresses = [member.address for member in view.members if member.here]
+        for member in view.members:
+            if not member.here and any(_has_address(member, address) for address in own_addresses):
                 self._kick(member)
 
     def _kick(self, member: MemberView) -> None:
@@ -421,6 +462,14 @@ class Cluster:
             if time.monotonic() > deadline:
                 raise _removal_timeout_error(member.address)
             self._server.wait(ELECTION_TIMEOUT, "!=", log_position)  # Wait for the next log entry.
+
+
+def _keep_earlier_log(saved_file: Path) -> None:
+    """Move a Raft log that an earlier command has saved to the backups, as it may be the newest copy."""
+    if is_clustered(saved_file):
+        backups = saved_file.parent / BACKUPS_DIRECTORY
+        make_private(backups)
+        durable.rename(saved_file, backups / f"{saved_file.name}-{saved_file.stat().st_mtime_ns}")
 
 
 def _read_topology_names(file: Path) -> set[str]:

@@ -8,6 +8,7 @@ from statistics import median_low
 from typing import Final
 
 from vswitchctl import __version__
+from vswitchctl.drivers.processes.member_file import REJOIN_CAVEAT
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.document.releases import parse_version
@@ -36,7 +37,7 @@ ovsdb-server and `vswitchctl db status` abbreviate IDs in the same way.
 SPLIT_REMEDY: Final = (
     "choose the database cluster that you want to keep, and apply your topology files on a host of that "
     "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
-    "ADDRESS MEMBER"
+    f"ADDRESS MEMBER. {REJOIN_CAVEAT}"
 )
 """The instructions for merging two database clusters after a split brain.
 

@@ -38,6 +38,7 @@ MNT_DETACH = 2
 """This flag requests a lazy unmount, as described in umount2(2)."""
 
 # These flags are described in inotify(7).
+IN_MODIFY = 0x2
 IN_MOVED_FROM = 0x40
 IN_MOVED_TO = 0x80
 IN_CREATE = 0x100
@@ -257,11 +258,12 @@ def delete_namespace(name: str) -> None:
 
 
 class Inotify:
-    """Watches a directory for created and deleted files with inotify(7)."""
+    """Watches a directory with inotify(7), by default for created and deleted files."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(
+        self, directory: Path, mask: int = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
+    ) -> None:
         self._descriptor = check_result(LIBC.inotify_init1(IN_NONBLOCK | IN_CLOEXEC), "inotify_init1")
-        mask = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
         watch = os.fsencode(directory)
         check_result(LIBC.inotify_add_watch(self._descriptor, watch, mask), f"inotify_add_watch {directory}")
 

@@ -1,4 +1,4 @@
-"""Refuse a damaged intent database, and explain what may be lost and how to recover."""
+"""Keep a copy of a damaged intent database, and explain what may be lost and how to recover."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import logging
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from vswitchctl.drivers.processes.database_damage import Damage, StoredMark, copy_name, keep_copy
 from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER
-from vswitchctl.drivers.processes.database_records import Record, latest_members
+from vswitchctl.drivers.processes.database_records import Record
 from vswitchctl.drivers.processes.member_file import suggest_repair_without_members
 from vswitchctl.errors import UserError
 from vswitchctl.settings import BACKUPS_DIRECTORY
@@ -29,14 +29,27 @@ def is_member_log(damage: Damage, mark: StoredMark) -> bool:
     return damage.records.data.startswith(CLUSTER_HEADER) or mark.is_of_member
 
 
-def judge_damage(file: Path, damage: Damage, mark: StoredMark) -> None:
-    """Keep a copy of a damaged file, and raise DamagedDatabase unless other members have the lost changes."""
+def save_before_rejoin(file: Path, damage: Damage) -> None:
+    """Keep a copy of a member's damaged log, and log why it is replaced. Raises DamagedDatabase."""
+    sentences = [f"the intent database {file} is {damage.state}", _describe_loss(damage)]
+    if damage.records.data:
+        copy = _copy_path(file, damage)
+        sentences.append(keep_copy(copy, damage.records.data))
+        if not copy.exists():
+            raise DamagedDatabase(". ".join(sentences), "make room on the disk, and run: vswitchctl up")
+    sentences.append("This member does not vote until a majority of the cluster has sent it the database")
+    LOG.warning("%s", ". ".join(sentences))
+
+
+def _copy_path(file: Path, damage: Damage) -> Path:
+    return file.parent / BACKUPS_DIRECTORY / copy_name(file, damage)  # A purge keeps this directory.
+
+
+def refuse_damage(file: Path, damage: Damage, mark: StoredMark) -> NoReturn:
+    """Keep a copy of a damaged file that no known member can replace, and raise DamagedDatabase."""
     records = damage.records
-    copy = file.parent / BACKUPS_DIRECTORY / copy_name(file, damage)  # A purge keeps this directory.
+    copy = _copy_path(file, damage)
     subject = f"the intent database {file} is {damage.state}"
-    if _has_other_members(records.leading):
-        LOG.warning("%s, so the other members must send the rest. %s", subject, keep_copy(copy, records.data))
-        return
     sentences = [subject, _describe_loss(damage)]
     if records.data:
         sentences.append(keep_copy(copy, records.data))
@@ -46,10 +59,6 @@ def judge_damage(file: Path, damage: Damage, mark: StoredMark) -> None:
     else:
         remedy = _suggest_for_single_host(copy, damage)
     raise DamagedDatabase(". ".join(sentences), remedy)
-
-
-def _has_other_members(records: Sequence[Record]) -> bool:
-    return len(latest_members(records)) > 1
 
 
 def _describe_loss(damage: Damage) -> str:
@@ -104,7 +113,7 @@ def _suggest_for_single_host(copy: Path, damage: Damage) -> str:
 def _suggest_for_member(file: Path, damage: Damage, mark: StoredMark) -> str:
     # The intact part of a founder's log may lack the members that joined later.
     ways = [suggest_repair_without_members(file)]
-    if damage.records.leading and not _has_other_members(damage.records.after_damage):
+    if damage.records.leading:
         cut = shell_command(f"truncate --size {damage.records.intact_size}", file)
         forget = shell_command("rm -f", mark.path)
         ways.append(f"The only member can also go on without the missing changes: {cut} && {forget}")

@@ -10,6 +10,7 @@ import hashlib
 import json
 import logging
 import os
+import threading
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -23,6 +24,9 @@ LOG = logging.getLogger(__name__)
 MARK_BYTES: Final = 256
 """A mark has a fixed size within one sector, so it can be overwritten in place, even on a full disk."""
 
+_RENEWAL: Final = threading.Lock()
+"""Keeps a slow thread from overwriting a newer mark."""
+
 
 class _Extent(NamedTuple):
     fingerprint: bytes
@@ -32,7 +36,7 @@ class _Extent(NamedTuple):
 class StoredMark:
     """A file beside a database that says how much of the database is known to be on the disk.
 
-    The mark itself is synced only when it is created, because an outdated mark causes no false alarm.
+    An outdated mark causes no false alarm, so a write need not wait until the mark is synced.
     """
 
     def __init__(self, database: Path) -> None:
@@ -41,10 +45,19 @@ class StoredMark:
 
     def renew(self) -> None:
         """Sync the database, and note its size. A failure is only logged, because no data depends on it."""
+        self._renew(is_durable=False)
+
+    def renew_durably(self) -> None:
+        """Renew the mark and sync it, unless a command that retires the database has deleted it."""
+        if self.path.exists():
+            self._renew(is_durable=True)
+
+    def _renew(self, *, is_durable: bool) -> None:
         try:
-            extent = self._sync_database()
-            if extent is not None:
-                self._write(extent)
+            with _RENEWAL:
+                extent = self._sync_database()
+                if extent is not None:
+                    self._write(extent, is_durable)
         except OSError as error:
             LOG.warning(
                 "cannot update %s, so a loss of the latest changes may go unnoticed: %s", self.path, error
@@ -61,14 +74,16 @@ class StoredMark:
             os.fdatasync(file)
         return _Extent(fingerprint, size)
 
-    def _write(self, extent: _Extent) -> None:
+    def _write(self, extent: _Extent, is_durable: bool) -> None:
         text = json.dumps({"fingerprint": extent.fingerprint.decode(), "size": extent.size})
         content = text.encode().ljust(MARK_BYTES)
-        if not self.path.exists():
+        if not is_durable and not self.path.exists():
             write_private(self.path, content)
             return
-        with self.path.open("r+b") as file:
+        with self.path.open("r+b", buffering=0) as file:
             file.write(content)
+            if is_durable:
+                os.fdatasync(file)
 
     def _read(self) -> _Extent | None:
         try:

@@ -73,13 +73,18 @@ def read_whole(file: Path, remedy: str) -> list[Record]:
 
 def latest_members(records: Iterable[Record]) -> set[str]:
     """Return the addresses of the members that a Raft log names last. A standalone database has none."""
+    return set(latest_servers(records).values())
+
+
+def latest_servers(records: Iterable[Record]) -> dict[str, str]:
+    """Map the ID of each server that a Raft log names last to its address."""
     servers: dict[str, str] = {}
     for record in records:
         if record.header.startswith(CLUSTER_HEADER):
             # A snapshot lists the members in "prev_servers", and a change of membership in "servers".
             content = record.decode()
             servers = content.get("servers") or content.get("prev_servers") or servers
-    return set(servers.values())
+    return servers
 
 
 def read_fingerprint(file: BinaryIO) -> bytes:

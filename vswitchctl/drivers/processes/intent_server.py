@@ -17,10 +17,11 @@ from vswitchctl import durable
 from vswitchctl.drivers.database_guard.access import tls_arguments
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
-from vswitchctl.drivers.processes.damaged_intent import judge_damage
+from vswitchctl.drivers.processes.damaged_intent import is_member_log, refuse_damage, save_before_rejoin
 from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
-from vswitchctl.drivers.processes.database_damage import StoredMark, drop_torn_write, find_damage
+from vswitchctl.drivers.processes.database_damage import Damage, StoredMark, drop_torn_write, find_damage
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
+from vswitchctl.drivers.processes.database_records import Records
 from vswitchctl.drivers.processes.filter_process import FilterProcess, listen_at
 from vswitchctl.drivers.processes.member_file import (
     find_log_fault,
@@ -29,6 +30,7 @@ from vswitchctl.drivers.processes.member_file import (
 )
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.pidfile import wait_exit
+from vswitchctl.drivers.processes.rejoin import Rejoin
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.drivers.processes.server_versions import (
     aborts_on_conversion_without_data,
@@ -82,6 +84,7 @@ class IntentServer:
         self.filter = FilterProcess(self._run, self._state)
         self.file = self._state / "intent.db"
         self.mark = StoredMark(self.file)
+        self.rejoin = Rejoin(self.file)
 
     @property
     def left_file(self) -> Path:
@@ -126,10 +129,13 @@ class IntentServer:
 
         Raises UserError and Unreachable.
         """
+        if not self.clustered:
+            self._ready_file()  # An empty or missing file may turn out to be that of a member.
         if not self.clustered and self.daemon.pid is None:
             self.prepare()
         self.start()
-        self.upgrade_schema()
+        if not self.rejoin.is_pending:  # A joining server has no schema yet.
+            self.upgrade_schema()
         self.mark.renew()
         if self.clustered:
             self.open_gate()
@@ -200,34 +206,76 @@ class IntentServer:
         uses_tls = self.address().startswith("ssl:")
         options = tls_arguments(self._members.path) if uses_tls else ()
         arguments = (f"--remote=punix:{self.socket}", *options, *compatibility_options(), str(self.file))
+        server = self._ovsdb_server("intent", *arguments)
         try:
-            start_database(self._ovsdb_server("intent", *arguments), self.socket)
+            start_database(server, self.socket)
         except UserError:
-            if self.clustered:
+            if not self.clustered:
+                raise
+            if not self._replace_log_with_gaps():
                 self.check_log()
-            raise
+                raise
+            start_database(server, self.socket)
         self.mark.renew()
 
+    def _replace_log_with_gaps(self) -> bool:
+        """Prepare to join again if a full disk has left gaps in the log, and return whether it has."""
+        fault = find_log_fault(self.file)
+        if not fault or self.daemon.pid is not None:
+            return False
+        damage = Damage(f"damaged ({fault})", Records(self.file.read_bytes()))
+        if not self._can_rejoin(damage):
+            return False
+        self._prepare_rejoin(damage)
+        return True
+
     def check_intact(self) -> None:
-        """Raise DamagedDatabase if the server is stopped, and its file has lost acknowledged changes."""
-        if self.daemon.pid is not None:
-            return
+        """Raise DamagedDatabase if the stopped server has lost changes, and knows no other member."""
+        if self.daemon.pid is None:
+            self._find_repairable_damage()
+
+    def _find_repairable_damage(self) -> Damage | None:
         damage = find_damage(self.file, self.mark)
-        if damage is not None:
-            judge_damage(self.file, damage, self.mark)
+        if damage is not None and not self._can_rejoin(damage):
+            refuse_damage(self.file, damage, self.mark)
+        return damage
+
+    def _can_rejoin(self, damage: Damage) -> bool:
+        if self.rejoin.is_pending:
+            return True
+        return is_member_log(damage, self.mark) and self.rejoin.find_membership(damage.records) is not None
 
     def _ready_file(self) -> None:
-        if self.daemon.pid is None:
-            self.check_intact()
-            drop_torn_write(self.file)
+        if self.daemon.pid is not None:
+            return
+        damage = self._find_repairable_damage()
+        if damage is not None:
+            self._prepare_rejoin(damage)
+            return
+        drop_torn_write(self.file)
+        if self.rejoin.is_pending and not self.rejoin.has_joined():
+            self._reset_log()
+
+    def _prepare_rejoin(self, damage: Damage) -> None:
+        save_before_rejoin(self.file, damage)
+        membership = self.rejoin.find_membership(damage.records)
+        if membership is not None and not self.rejoin.is_pending:
+            self.rejoin.begin(membership, damage.records)
+        self._reset_log()
+
+    def _reset_log(self) -> None:
+        durable.delete(self.mark.path)
+        self.rejoin.reset_log()
 
     def replace_file(self, draft: Path) -> None:
         """Make another file the database of the stopped server. Raises OSError."""
+        self.rejoin.forget()
         durable.rename(draft, self.file)
         durable.delete(self.mark.path)
 
     def retire_file(self, backup: Path | None) -> None:
         """Rename the stopped server's file to `backup`, or delete it, so that no start misses it."""
+        self.rejoin.forget()
         durable.delete(self.mark.path)
         if backup is not None and self.file.exists():
             durable.rename(self.file, backup)

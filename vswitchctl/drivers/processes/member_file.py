@@ -24,6 +24,12 @@ _ENTRY_WITHOUT_DATA: Final[Entry] = (None, None)
 
 _REJOIN: Final = "vswitchctl db join --replace"
 
+REJOIN_CAVEAT: Final = (
+    "This host's copy may have changes that the others lack, so the command saves it as "
+    "intent.db.before-cluster"
+)
+"""This sentence follows each advice to replace the log of a member."""
+
 
 def write_standalone(file: Path, member: Path) -> None:
     """Convert a Raft log to a standalone database file, and verify the result. Raises UserError.
@@ -74,7 +80,8 @@ def suggest_log_repair(member: Path) -> str:
         addresses = ()
     others = [address for address in addresses if address != local]
     if others:
-        return f"copy the database again from the other members: {_REJOIN} {local} {' '.join(others)}"
+        command = f"{_REJOIN} {local} {' '.join(others)}"
+        return f"copy the database again from the other members: {command}. {REJOIN_CAVEAT}"
     if addresses:
         return f"no other member has a copy, so {_suggest_restore(member)}"
     return suggest_repair_without_members(member)
@@ -84,7 +91,7 @@ def suggest_repair_without_members(member: Path) -> str:
     """Return the remedy for a Raft log from which the other members cannot be read."""
     return (
         f"if the cluster has other members, copy the database from them with '{_REJOIN} ADDRESS MEMBER'. "
-        f"Otherwise, {_suggest_restore(member)}"
+        f"{REJOIN_CAVEAT}. If there are no others, {_suggest_restore(member)}"
     )
 
 

@@ -90,6 +90,13 @@ class ClusterView(View):
             "prevent the database server from restarting. Empty if the log is not damaged."
         ),
     )
+    is_rejoining: bool = Field(
+        False,
+        description=(
+            "True if this member has lost a part of its Raft log, and does not vote until the other members "
+            "have sent it the database."
+        ),
+    )
     replaced_file: str = Field(
         "",
         description=(

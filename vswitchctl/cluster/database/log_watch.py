@@ -1,0 +1,82 @@
+"""Note what this member has stored and where the others are, so that it can survive a damaged log.
+
+A follower acknowledges the changes of all hosts, although its daemon replicates only some. The notes are
+therefore renewed whenever the file changes, which it does not on an idle site.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import select
+import threading
+from contextlib import closing, suppress
+from typing import Final
+
+from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
+from vswitchctl.cluster.database.status_text import parse_status
+from vswitchctl.drivers.netlink.kernel import IN_MODIFY, IN_MOVED_TO, Inotify
+from vswitchctl.drivers.processes.database_copy import DATABASE
+from vswitchctl.drivers.processes.intent_server import IntentServer
+from vswitchctl.drivers.processes.rejoin import Membership
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.runtime.worker import Worker
+from vswitchctl.settings import Settings
+
+LOG = logging.getLogger(__name__)
+
+SETTLE_SECONDS: Final = 0.05
+"""The writes of this many seconds share one note, so that its sync does not delay a change."""
+
+
+class LogWatch(Worker):
+    """Renews the mark of the Raft log, and the saved addresses of the members."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__("note the state of the Raft log", self._note, SETTLE_SECONDS)
+        self._server = IntentServer(settings, REPLY_TIMEOUT)
+        self._events = Inotify(settings.state_dir, IN_MODIFY | IN_MOVED_TO)
+        self._stop_read, self._stop_write = os.pipe()
+        self._listener = threading.Thread(target=self._listen, name="watch the Raft log", daemon=True)
+
+    def start(self) -> None:
+        super().start()
+        self._listener.start()
+
+    def close(self) -> None:
+        os.close(self._stop_write)
+        if self._listener.is_alive():
+            self._listener.join()
+        os.close(self._stop_read)
+        super().close()
+
+    def _listen(self) -> None:
+        poll = select.poll()
+        poll.register(self._events, select.POLLIN)
+        poll.register(self._stop_read, select.POLLIN)
+        with closing(self._events):
+            while self._stop_read not in dict(poll.poll()):
+                if any(name == self._server.file.name for name, _ in self._events.names()):
+                    self.wake()
+
+    def _note(self) -> None:
+        if not self._server.clustered or self._server.daemon.pid is None:
+            return
+        self._server.mark.renew_durably()
+        # The member's monitor reports a server that does not reply, and its next write repeats this step.
+        with suppress(Unreachable, UserError):
+            self._save_membership()
+
+    def _save_membership(self) -> None:
+        status = parse_status(self._server.command("cluster/status", DATABASE))
+        own = [member.address for member in status.members if member.here]
+        if not own:  # The server is joining or leaving.
+            return
+        others = {member.address for member in status.members} - set(own)
+        membership = Membership(status.cluster, own[0], tuple(sorted(others)))
+        file = self._server.rejoin.membership
+        try:
+            if membership != file.read():
+                file.store(membership)
+        except OSError as error:
+            LOG.warning("cannot save the addresses of the members in %s: %s", file.path, error)
