@@ -14,7 +14,7 @@ from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
+from vswitchctl.model.switch import FreeSources, PortSecurity, Prefix, Switch, SwitchPort
 from vswitchctl.pipeline.actions import load, move, resubmit
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
@@ -55,7 +55,7 @@ from vswitchctl.pipeline.fields import (
     UDP_SRC,
     Field,
 )
-from vswitchctl.pipeline.registers import SCRATCH, Bits
+from vswitchctl.pipeline.registers import NETWORK, SCRATCH, Bits
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 from vswitchctl.runtime.memo import function_cache
 
@@ -102,6 +102,16 @@ DEFAULT = 0
 # endpoint chose itself.
 FROM_RESERVED = 70
 FROM_SELF_ASSIGNED = 60
+
+
+# The priorities for an interface without addresses, which may use the free ones of its network. Each kind of
+# packet has one flow per taken address, which all ports share, above the flows that allow the subnets. ARP is
+# compared with the taken addresses in table source_address, where it cannot hide the flows for DHCP renewals.
+TAKEN_TARGET = 109
+FREE_ARP = 108
+FREE_TARGET = 106
+FROM_TAKEN = 75
+FROM_FREE = 55
 
 
 _ARP: Match = {ETH_TYPE: ETH_TYPE_ARP}
@@ -332,6 +342,58 @@ def _source_templates(
     return TemplateSet(*templates)
 
 
+@function_cache(maxsize=MAX_CACHED_TEMPLATES)
+def _free_templates(version: int, length: int) -> tuple[Template, ...]:
+    """Return the templates that let an endpoint use a prefix, except for the taken addresses in it."""
+    address = Var("address")
+    if version == 6:
+        return tuple(_allow_ipv6(address, length, nd_priority=FREE_TARGET, ip_priority=FROM_FREE))
+    arp: Match = {**_SENDER, **_ARP, ARP_SHA: Var("mac"), **_match_prefix(ARP_SPA, address, length)}
+    return (
+        Template(PORT_SECURITY, FREE_ARP, arp, goto=SOURCE_ADDRESS),
+        _allow_source(IPV4_SRC, address, length, FROM_FREE),
+    )
+
+
+@function_cache(maxsize=MAX_CACHED_TEMPLATES)
+def _taken_templates(version: int, length: int) -> tuple[Template, ...]:
+    """Return the templates that drop a prefix, unless a flow of the sender names it."""
+
+    def drop(table: Table, priority: int, packet: Match, field: Field) -> Template:
+        prefix = _match_prefix(field, Var("address"), length)
+        return Template(table, priority, {NETWORK: Var("network"), **packet, **prefix})
+
+    if version == 6:
+        return (
+            drop(PORT_SECURITY, TAKEN_TARGET, _NA, ND_TARGET),
+            drop(SOURCE_ADDRESS, FROM_TAKEN, {ETH_TYPE: ETH_TYPE_IPV6}, IPV6_SRC),
+        )
+    return (
+        drop(SOURCE_ADDRESS, FROM_TAKEN, _ARP, ARP_SPA),
+        drop(SOURCE_ADDRESS, FROM_TAKEN, {ETH_TYPE: ETH_TYPE_IPV4}, IPV4_SRC),
+    )
+
+
+def _prefix_variable(address: int, length: int) -> dict[str, int]:
+    """A prefix of length 0 matches every address, so its templates have no variable for one."""
+    return {"address": address} if length else {}
+
+
+def _free_flows(flow_cookie: int, port: int, mac: int, free: FreeSources) -> Iterator[Flow]:
+    for version, prefixes in ((4, free.ipv4), (6, free.ipv6)):
+        for address, length in prefixes:
+            for template in _free_templates(version, length):
+                yield template(flow_cookie, port=port, mac=mac, **_prefix_variable(address, length))
+
+
+def _taken_flows(free: FreeSources) -> Iterator[Flow]:
+    flow_cookie = cookie(free.owner)
+    for version, prefixes in ((4, free.taken_ipv4), (6, free.taken_ipv6)):
+        for address, length in prefixes:
+            for template in _taken_templates(version, length):
+                yield template(flow_cookie, network=free.tag, **_prefix_variable(address, length))
+
+
 VRRP = 112
 """The IP protocol number of VRRP (RFC 5798 section 5.1.1.4)."""
 
@@ -394,6 +456,8 @@ def _port_flows(port: int, security: PortSecurity) -> Iterator[Entry]:
         yield from templates.of(flow_cookie, port, source.mac, *addresses)
         for version, address in source.routers:
             yield _VRRP[version](flow_cookie, port=port, mac=source.mac, address=address)
+        if source.free is not None:
+            yield from _free_flows(flow_cookie, port, source.mac, source.free)
 
 
 def _port_part(port: SwitchPort) -> Part:
@@ -412,9 +476,11 @@ class PortSecurityApp(BuiltFromParts):
         """Yield the port security flows in groups, so that only changed ports are compiled again."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
-            securities = (port.security for port in checked if port.security is not None)
-            checks_ip = any(not source.any_address for security in securities for source in security.sources)
+            sources = [source for port in checked if port.security for source in port.security.sources]
+            checks_ip = any(not source.any_address for source in sources)
             yield Part("shared", (switch.owner, checks_ip), _shared_flows)
+            for tag, free in {source.free.tag: source.free for source in sources if source.free}.items():
+                yield Part(("taken", tag), (free,), _taken_flows)
         yield Parts(checked, _port_part)
 
 

@@ -14,6 +14,7 @@ import pytest
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.database.earlier_release import forget_upgrade_keys
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import frames
 from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
@@ -236,7 +237,41 @@ def test_without_port_security_the_same_frames_get_through(edge: Stack) -> None:
     assert delivered(FREE, attacks) == set(attacks)
 
 
-def test_an_interface_without_addresses_has_its_mac_checked_alone(edge: Stack) -> None:
+@pytest.mark.ci
+def test_an_interface_without_addresses_uses_only_the_free_ones_of_its_network(edge: Stack) -> None:
+    assert delivered(BARE, honest(BARE)) == set(honest(BARE))
+    assert delivered(HOST, honest(HOST)) == set(honest(HOST))
+    on_another_bridge = Host("", VICTIM.mac, VICTIM.ip, VICTIM.ip6)
+    virtual_ip = Host("", VRRP_MAC, "10.7.0.100", HOST.ip6)
+    elsewhere = Host("", STRANGER.mac, "10.9.0.5", "2001:db8:9::5")
+    for other in (SERVER, on_another_bridge, virtual_ip, elsewhere):
+        assert delivered(BARE, {**poison(BARE, other), **pose(BARE, other), **rogue(BARE)}) == set()
+    trace = ("trace", "ed-bare", "ed-victim", "--udp", "9", "--packet")
+    assert "a free address of network lan" in " ".join(edge.call(*trace, f"ip_src={HOST.ip}").stdout.split())
+    edge.cli(*trace, f"ip_src={BARE.ip}")
+
+
+def test_without_subnets_only_the_tenants_other_addresses_are_taken(stack: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "edge.yaml"
+    subnets = ', subnets: [10.7.0.0/24, "2001:db8:7::/64"]}'
+    back = '}\n  back: {tenant: red, subnets: [10.9.0.0/24, "2001:db8:9::/64"]}'
+    routes = '07:04", allowed: {ip: 10.9.0.16/28}}'
+    file.write_text(EDGE.replace(subnets, back, 1).replace('07:04"}', routes))
+    stack.apply(file)
+    lies = {}
+    for ip, ip6 in (("10.9.0.5", "2001:db8:9::5"), (HOST.ip, HOST.ip6)):
+        sent = pose(BARE, Host("", "", ip, ip6))
+        lies |= {ip: sent["another IPv4"], ip6: sent["another IPv6"]}
+    own = pose(BARE, Host("", "", "10.9.0.17", "2001:db8:66::1"))
+    fine = {**honest(BARE), "allowed": own["another IPv4"], "of the LAN": own["another IPv6"]}
+    assert delivered(BARE, lies | fine) == set(fine)
+
+
+def test_after_an_upgrade_an_interface_without_addresses_has_its_mac_checked_alone(edge: Stack) -> None:
+    forget_upgrade_keys(f"unix:{edge.run_dir}/intent.sock")
+    forged = {"forged": pose(BARE, SERVER)["another IPv4"]}
+    until(lambda: delivered(BARE, forged), "the network has got 'any_source'")
+    assert "can forge any source address" in " ".join(edge.cli("status", code=1).split())
     assert delivered(BARE, honest(BARE)) == set(honest(BARE))
     lies = {**poison(BARE, SERVER), **pose(BARE, SERVER)}
     about_macs = {name for name in lies if "another MAC" in name or "code" in name or "two options" in name}

@@ -8,8 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
+from vswitchctl.topology.queries.free_addresses import free_addresses
 from vswitchctl.topology.queries.way_out import networks_with_way_out
 from vswitchctl.topology.upgrade_keys import value_at
 
@@ -37,12 +40,36 @@ def _forward_dns(topology: Topology) -> Iterator[Addition]:
             yield ("networks", name, "dhcp", "resolvers"), ["host"]
 
 
+def _allow_any_source(topology: Topology) -> Iterator[Addition]:
+    """Find the networks with a checked interface without addresses, which may route for others."""
+    names = {
+        interface.network
+        for interface in topology.endpoints().values()
+        if interface.port_security and not interface.ip
+    }
+    for name, network in topology.networks.items():
+        groups = ({DEFAULT_GROUP: PortGroup()} | network.portgroups).values()
+        joins_without_address = network.libvirt and (network.external_dhcp or not network.subnets)
+        is_affected = name in names or (
+            joins_without_address and any(group.port_security for group in groups)
+        )
+        if is_affected and free_addresses(topology, name) is not None:
+            yield ("networks", name, "any_source"), True
+
+
 CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "dns-forwarding": ChangedDefault(
         _forward_dns,
         key="dhcp: {resolvers: host}",
         exposure="DNS queries leave these networks, which have no other way out: {names}",
         loss="these networks have no way out, so they no longer resolve outside names: {names}",
+    ),
+    "port-security": ChangedDefault(
+        _allow_any_source,
+        key="any_source: true",
+        exposure="an interface without 'ip' can forge any source address in these networks: {names}",
+        loss="an interface without 'ip' can no longer send from the addresses of other interfaces and "
+        "networks, as a router does, unless they are under its 'allowed', in these networks: {names}",
     ),
 }
 """The database stores the names, so they must not change."""

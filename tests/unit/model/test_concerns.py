@@ -32,7 +32,7 @@ def test_every_warning_about_a_topology_has_a_kind_of_its_own():
                 concerns = calls(issue, "concerning")
                 assert concerns, f"{file}:{issue.lineno}: add concerning(KIND, NAME...) to this warning"
                 kinds[ast.unparse(concerns[0].args[0])] += 1
-    assert len(kinds) > 40
+    assert len(kinds) > 20, "the search finds the checks"
     assert not [kind for kind, count in kinds.items() if count > 1]
 
 

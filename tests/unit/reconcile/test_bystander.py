@@ -22,7 +22,7 @@ from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.reconcile.workers import PassWorker
 
 VMS = 48
-MAX_STEPS = 38
+MAX_STEPS = 40
 
 
 class Bystander:

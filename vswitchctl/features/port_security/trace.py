@@ -52,6 +52,8 @@ def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[S
     if source.is_endpoint and source.topology.interface(vlan_interface) is not None:
         source = replace(source, end=vlan_interface)
     if step.table != PORT_SECURITY.id:
+        if "arp_spa" in fields:
+            return source, _wrong_address("arp_spa", fields, source, claimed_in="ARP")
         field = "nw_src" if "nw_src" in fields else "ipv6_src"
         return source, _wrong_address(field, fields, source)
     for condition in step.match.split(","):
@@ -85,6 +87,9 @@ def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str 
         reason = f"may not send from IP address {fields[field]}"
     version = 6 if ":" in fields[field] else 4
     allowed = _allowed_addresses(source, version, fields)
+    interface = source.topology.interface(source.end) if source.is_endpoint else None
+    if interface is not None and not interface.ip:
+        return _with_alternatives(reason, [*allowed, f"a free address of network {interface.network}"])
     if source.is_endpoint and not allowed:
         return "; ".join((reason, f"the endpoint has no IPv{version} address"))
     return _with_alternatives(reason, allowed)
