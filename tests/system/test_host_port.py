@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import socket
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from tests.support.commands import run
+from tests.support.database.earlier_release import forget_upgrade_keys
 from tests.support.installed.sockets import accept, connect, listen, open_socket
+from tests.support.traffic.frames import socket_in
+from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
 
 pytestmark = pytest.mark.both_datapaths
 
@@ -30,6 +34,9 @@ nodes:
 OPEN = (
     TOPOLOGY.replace("host0: {", "host0: {acls: all, ")
     + "acls: {all: [{direction: in, action: allow}, {direction: out, action: allow}]}\n"
+)
+MASQUERADE = (
+    "table inet guests { chain out { type nat hook postrouting priority 100; iifname guests0 masquerade; }; }"
 )
 
 
@@ -76,6 +83,78 @@ def test_the_host_reaches_an_endpoint_and_is_not_reached(stack, apply):
     until(lambda: "10.1.0.9/24" in run("ip", "address", "show", "host0"), "the address is restored")
     stack.cli("destroy", "t", "--yes")
     assert "host0" not in run("ip", "link")
+
+
+@contextmanager
+def masqueraded_guest():
+    """Yield a namespace for which the host forwards both IP versions, as it does for a container."""
+    switches = [Path(f"/proc/sys/net/{name}") for name in ("ipv4/ip_forward", "ipv6/conf/all/forwarding")]
+    before = [switch.read_text() for switch in switches]
+    run("ip", "netns", "add", "guest")
+    try:
+        run("ip", "link", "add", "guests0", "up", "type", "veth", "peer", "name", "eth0", "netns", "guest")
+        run("ip", "netns", "exec", "guest", "ethtool", "-K", "eth0", "tx", "off")
+        run("ip", "-n", "guest", "link", "set", "eth0", "up")
+        for prefix, length, options in (("172.17.0.", 16, ()), ("fd17::", 64, ("nodad",))):
+            run("ip", "address", "add", f"{prefix}1/{length}", "dev", "guests0", *options)
+            run("ip", "-n", "guest", "address", "add", f"{prefix}2/{length}", "dev", "eth0", *options)
+            run("ip", "-n", "guest", "route", "add", "default", "via", f"{prefix}1")
+        for switch in switches:
+            switch.write_text("1")
+        run("nft", MASQUERADE)
+        yield Path("/run/netns/guest")
+    finally:
+        run("nft", "table inet guests; delete table inet guests")
+        run("ip", "link", "delete", "guests0")
+        run("ip", "netns", "delete", "guest")
+        for switch, value in zip(switches, before, strict=True):
+            switch.write_text(value)
+
+
+def arriving_from(sender):
+    """Return the addresses of web1 at which a datagram from a namespace arrives."""
+    arrived = set()
+    for family, address in ((socket.AF_INET, "10.1.0.11"), (socket.AF_INET6, "fd00:1::11")):
+        run("ping", "-c1", "-w20", address)
+        with (
+            socket_in("web1", family, socket.SOCK_DGRAM) as server,
+            socket_in(sender.name, family, socket.SOCK_DGRAM) as client,
+            suppress(TimeoutError),
+        ):
+            server.bind((address, 8003))
+            server.settimeout(scaled(2))
+            client.sendto(b"guest", (address, 8003))
+            server.recv(100)
+            arrived.add(address)
+    return arrived
+
+
+def assert_only_the_host_arrives(guest):
+    assert_tcp_works(HOST, WEB1, "10.1.0.11")
+    assert arriving_from(guest) == set()
+
+
+def test_what_the_host_masquerades_enters_only_on_request_or_after_an_upgrade(stack, apply):
+    trace = ("trace", "172.17.0.2", "web1", "--tcp", "8000")
+    with masqueraded_guest() as guest:
+        assert apply(TOPOLOGY.replace("host-port,", "host-port, admit_forwarded: true,")).returncode == 0
+        until_addressed("web1")
+        assert_tcp_works(guest, WEB1, "10.1.0.11")
+        until(lambda: len(arriving_from(guest)) == 2, "both IP versions arrive")
+        assert stack.json(*trace)["delivered"]
+
+        assert apply(TOPOLOGY).returncode == 0
+        assert_only_the_host_arrives(guest)
+        assert "admit_forwarded" in stack.cli(*trace, code=1)
+        run("nft", f"flush ruleset; {MASQUERADE}")
+        assert_only_the_host_arrives(guest)
+
+        forget_upgrade_keys(f"unix:{stack.run_dir}/intent.sock")
+        until(lambda: "vswitchctl-host-ports" not in run("nft", "list", "tables"), "the rules are gone")
+        assert_tcp_works(guest, WEB1, "10.1.0.11")
+        assert "count as that host" in " ".join(stack.cli("status", code=1).split())
+        plan = apply(TOPOLOGY, "plan")
+        assert "can no longer use these host ports: host" in " ".join((plan.stdout + plan.stderr).split())
 
 
 def test_an_open_acl_exposes_no_other_address_of_the_host(apply):

@@ -13,7 +13,8 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
-from vswitchctl.drivers.through_host.cleanup import stop_forwarding
+from vswitchctl.drivers.through_host.cleanup import remove_table, stop_forwarding
+from vswitchctl.drivers.through_host.table import HOST_PORTS
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.libvirt_networks.device_mtus import restore_original_mtus
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
@@ -75,6 +76,7 @@ def _delete_wireguard(settings: Settings) -> list[str]:
 def _stop_forwarding() -> list[str]:
     try:
         stop_forwarding()
+        remove_table(HOST_PORTS)
     except (ApplyError, OSError) as error:
         return [f"forwarding: {error}"]
     return []

@@ -327,7 +327,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
 
 
 def release_exit_table() -> None:
-    """End the process that protects the table of the routers with `through_host` from `flush ruleset`."""
+    """End the processes that protect vswitchctl's nftables tables from `flush ruleset`."""
     if _has_netfilter_client():
         # This import is local because pyroute2 loads slowly.
         from vswitchctl.drivers.through_host.held_copy import release_copies

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.model.document.interfaces import PortGroup
+from vswitchctl.model.document.nodes import HostPort
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
@@ -57,12 +58,24 @@ def _allow_any_source(topology: Topology) -> Iterator[Addition]:
             yield ("networks", name, "any_source"), True
 
 
+def _admit_forwarded(topology: Topology) -> Iterator[Addition]:
+    for name, node in topology.nodes.items():
+        if type(node) is HostPort:
+            yield ("nodes", name, "admit_forwarded"), True
+
+
 CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "dns-forwarding": ChangedDefault(
         _forward_dns,
         key="dhcp: {resolvers: host}",
         exposure="DNS queries leave these networks, which have no other way out: {names}",
         loss="these networks have no way out, so they no longer resolve outside names: {names}",
+    ),
+    "host-ports": ChangedDefault(
+        _admit_forwarded,
+        key="admit_forwarded: true",
+        exposure="the guests for which a host does NAT count as that host in these ports: {names}",
+        loss="the containers and VMs for which a host does NAT can no longer use these host ports: {names}",
     ),
     "port-security": ChangedDefault(
         _allow_any_source,

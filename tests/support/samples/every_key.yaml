@@ -176,6 +176,7 @@ nodes:
   door: {kind: uplink, bridge: side, interface: door0, network: exit, lan: separate, through_host: false}
   admin:
     kind: host-port
+    admit_forwarded: true
     description: the host
     host: hv1
     tenant: red

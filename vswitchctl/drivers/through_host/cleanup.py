@@ -12,6 +12,11 @@ def stop_forwarding() -> None:
     routes.set_proxies(frozenset())
     routes.set_routes(frozenset())
     routing_rules.set_own_rules(frozenset())
-    held_copy.release_copies()
-    table.delete_table()
+    remove_table(table.NAME)
     witness.delete_witnesses()
+
+
+def remove_table(name: str) -> None:
+    """Delete one of vswitchctl's nftables tables with its held copy. Raises ApplyError."""
+    held_copy.release_copies([name])
+    table.delete_table(name)

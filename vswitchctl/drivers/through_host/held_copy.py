@@ -1,4 +1,4 @@
-"""Keep a copy of the exit host's table that `flush ruleset` does not delete.
+"""Keep a copy of one of vswitchctl's tables that `flush ruleset` does not delete.
 
 The kernel lets only the owning socket change a table with an owner, and deletes the table with that socket.
 An idle shell, the *holder*, therefore keeps the socket open. See docs/design/through-host.md.
@@ -20,7 +20,7 @@ from pyroute2.netlink import NETLINK_NETFILTER
 from vswitchctl.drivers.netlink.nftables import read_generation
 from vswitchctl.drivers.netlink.nftables_copy import copy_table, find_owned_tables
 from vswitchctl.drivers.processes.pidfile import end_process
-from vswitchctl.drivers.through_host.table import NAME, Table
+from vswitchctl.drivers.through_host.table import TABLES, Table
 from vswitchctl.errors import ApplyError
 
 HOLDER: Final = ("/bin/sh", "-c", "read line", "vswitchctl-hold-table")
@@ -29,23 +29,23 @@ RELEASE: Final = signal.SIGUSR1
 """A running daemon does not replace a holder that this signal has ended, so that a downgrade finds none."""
 
 
-def copy_name(pid: int) -> str:
+def copy_name(table: str, pid: int) -> str:
     """Return the name of a holder's table, which ends with a space.
 
     A ruleset that was saved with `nft list ruleset` contains the copy, and the kernel would refuse the whole
     file for changing it. nft reads the name back without the space, and so creates another table, which
     ends with that nft.
     """
-    return f"{NAME}-held-{pid} "
+    return f"{table}-held-{pid} "
 
 
-def release_copies(kept: int | None = None) -> None:
-    """End the holders in this network namespace, except the one with the PID `kept`. Raises ApplyError."""
+def release_copies(originals: Collection[str] = TABLES, kept: int | None = None) -> None:
+    """End the holders of these tables' copies, except the one with the PID `kept`. Raises ApplyError."""
     tables = {}
     with suppress(OSError, ApplyError):  # The kernel has no nftables, or the caller is not root.
         tables = find_owned_tables()
     for name, pid in tables.items():
-        if name != copy_name(pid) or pid == kept:
+        if pid == kept or all(name != copy_name(original, pid) for original in originals):
             continue
         if _is_holder(pid):
             with suppress(ProcessLookupError):
@@ -101,7 +101,7 @@ class HeldCopy:
         self._holder = holder
         self._contents = ""  # If a step below fails, the copy stays due.
         _end(former)
-        release_copies(kept=holder.pid if holder else None)
+        release_copies([self._table.name], kept=holder.pid if holder else None)
         self._contents = self._table.contents
 
     def close(self) -> None:
@@ -114,7 +114,8 @@ class HeldCopy:
             try:
                 # The kernel names the owner by its port, which thus leads a later daemon to the holder.
                 owner.bind((holder.pid, 0))
-                copy_table(NAME, copy_name(holder.pid), self._omitted, self._table.generation, owner)
+                name = self._table.name
+                copy_table(name, copy_name(name, holder.pid), self._omitted, self._table.generation, owner)
             except BaseException:
                 _end(holder)
                 raise

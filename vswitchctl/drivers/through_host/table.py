@@ -1,4 +1,4 @@
-"""Load, watch and delete the nftables table of an exit host, with the program nft(8)."""
+"""Load, watch and delete the nftables tables of an exit host and of host ports, with the program nft(8)."""
 
 from __future__ import annotations
 
@@ -14,10 +14,14 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.runtime.time_scale import scaled
 
 NAME: Final = "vswitchctl-exit"
+HOST_PORTS: Final = "vswitchctl-host-ports"
+TABLES: Final = (NAME, HOST_PORTS)
 TIMEOUT: Final = scaled(30.0)
 
-_DELETE: Final = f"table inet {NAME}\ndelete table inet {NAME}\n"
-"""nft refuses to delete a missing table, so the first command creates it."""
+
+def _deletion(name: str) -> str:
+    """Return a script that first creates the table, because nft refuses to delete a missing one."""
+    return f"table inet {name}\ndelete table inet {name}\n"
 
 
 def has_nft() -> bool:
@@ -59,7 +63,7 @@ def list_ruleset() -> list[dict[str, Any]]:
     chains = [entry["chain"] for entry in _list({"chains": {}}) if "chain" in entry]
     objects = []
     for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
-        if not name.startswith(NAME):
+        if not name.startswith(TABLES):
             objects += _list({"table": {"family": family, "name": name}})
     return objects
 
@@ -72,15 +76,15 @@ def _list(what: dict[str, Any]) -> list[dict[str, Any]]:
         raise ApplyError(f"nft printed invalid JSON: {error}") from error
 
 
-def table_exists() -> bool:
+def table_exists(name: str = NAME) -> bool:
     with suppress(OSError):  # The kernel has no nftables.
-        return has_table(NFPROTO_INET, NAME)
+        return has_table(NFPROTO_INET, name)
     return False
 
 
-def delete_table() -> None:
-    if table_exists():
-        _nft("-f", "-", script=_DELETE)
+def delete_table(name: str = NAME) -> None:
+    if table_exists(name):
+        _nft("-f", "-", script=_deletion(name))
 
 
 def read_counters() -> dict[str, int]:
@@ -92,7 +96,8 @@ def read_counters() -> dict[str, int]:
 class Table:
     """Keeps the table loaded. The methods may raise ApplyError and OSError."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str = NAME) -> None:
+        self.name = name
         self.contents = ""  # The script that was last loaded.
         self._listing = ""  # What nft printed for the table right after that.
         self.generation = b""  # The version of the kernel's whole ruleset when the table was last intact.
@@ -102,9 +107,9 @@ class Table:
         if contents == self.contents and self.is_intact():
             return False
         self.contents = ""  # If a step below fails, the next call loads the table again.
-        _nft("-f", "-", script=f"{_DELETE}table inet {NAME} {{\n{contents}\n}}\n")
+        _nft("-f", "-", script=f"{_deletion(self.name)}table inet {self.name} {{\n{contents}\n}}\n")
         generation = read_generation()
-        listing = _list_table()
+        listing = _list_table(self.name)
         if not listing:  # A firewall has just flushed the ruleset, so `is_intact` asks for another load.
             self._listing = ""
             return True
@@ -118,17 +123,17 @@ class Table:
         generation = read_generation()
         if generation == self.generation:
             return True
-        if not self._listing or _list_table() != self._listing:
+        if not self._listing or _list_table(self.name) != self._listing:
             return False
         self.generation = generation  # Only other tables have changed.
         return True
 
 
-def _list_table() -> str:
+def _list_table(name: str) -> str:
     """Return what nft prints for the table, or '' if it does not exist."""
     try:
-        return _nft("--stateless", "--terse", "list", "table", "inet", NAME) if table_exists() else ""
+        return _nft("--stateless", "--terse", "list", "table", "inet", name) if table_exists(name) else ""
     except ApplyError:
-        if table_exists():
+        if table_exists(name):
             raise
         return ""
