@@ -80,7 +80,8 @@ def test_the_devices_and_their_changes_equal_those_of_a_new_daemon(seed: int) ->
 
 def needs(root: Contents, foreign: ForeignDevices, links: list[Link] | None) -> dict[int, NeededFilter]:
     examined = root.by_index.values() if links is None else links
-    return {need.link.index: need for need in needed_filters(root, foreign, lambda _: False, examined)}
+    needs = needed_filters(root, foreign, lambda _: False, lambda _: False, examined)
+    return {need.link.index: need for need in needs}
 
 
 @pytest.mark.parametrize("seed", range(2))

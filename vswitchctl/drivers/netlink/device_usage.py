@@ -60,9 +60,7 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
         if link.kind == "vlan" and link.peer in indexes.values():
             vlan_ids[link.index] = decode_reply(ifinfmsg, body).get(_VLAN_ID)
     addresses = [parse_address(body) for body in channel.dump(rtnl.RTM_GETADDR)]
-    default_devices = {
-        index for address in DEFAULT_ROUTE_PROBES for index in _output_devices(channel, address)
-    }
+    default_devices = default_route_devices(channel)
     uses = {}
     existing = [(index, name) for name, index in indexes.items() if index in links]
     for index, name in sorted(existing):
@@ -82,6 +80,11 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
             vlans={upper.name: vlan_ids[upper.index] for upper in uppers if upper.index in vlan_ids},
         )
     return uses
+
+
+def default_route_devices(channel: Channel) -> set[int]:
+    """Return the ifindexes of the devices through which the host's default routes lead."""
+    return {index for address in DEFAULT_ROUTE_PROBES for index in _output_devices(channel, address)}
 
 
 def _find_index(channel: Channel, name: str) -> int:

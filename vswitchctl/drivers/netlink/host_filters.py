@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.device_usage import default_route_devices
 from vswitchctl.drivers.netlink.ingress_filter import IngressFilters, read_filters
 from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
@@ -182,8 +183,8 @@ class HostFilters:
         filters = self._filters(index)
         return filters.ours is not None and not filters.others
 
-    @staticmethod
     def _needs(
+        self,
         root: Contents,
         foreign: ForeignDevices,
         filters_of: Callable[[int], IngressFilters],
@@ -193,7 +194,9 @@ class HostFilters:
             # Ignore filters with other BPF programs, such as the WireGuard device's, so that they are kept.
             return isinstance(filters_of(index).ours, HostFilter | Redirect)
 
-        return needed_filters(root, foreign, has_filter, root.by_index.values() if links is None else links)
+        default_devices = cache(partial(default_route_devices, self._channel))
+        examined = root.by_index.values() if links is None else links
+        return needed_filters(root, foreign, has_filter, lambda index: index in default_devices(), examined)
 
     def _filters(self, index: int) -> IngressFilters:
         if index not in self._cached:

@@ -9,7 +9,7 @@ The filters use a `clsact` qdisc, because Open vSwitch deletes the `ingress` qdi
 (netdev_linux_set_policing in lib/netdev-linux.c).
 
 pyroute2 is not used, because it cannot encode classic BPF. The script vswitchctl/etc/libvirt-hook contains a
-copy of the BPF programs.
+copy of the BPF programs for bridges and their ports.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
+from vswitchctl.drivers.netlink.unused_uplink import unused_uplink_program
 from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses, Redirect
 
 # The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle.
@@ -64,6 +65,8 @@ ETH_P_ALL: Final = 3
 
 PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     HostFilter.ALL: bpf.assemble([Instruction(bpf.RETURN, TC_ACT_SHOT)]),
+    HostFilter.UNUSED_UPLINK: unused_uplink_program(TC_ACT_UNSPEC, TC_ACT_SHOT, with_ipv6=False),
+    HostFilter.WAITING_UPLINK: unused_uplink_program(TC_ACT_UNSPEC, TC_ACT_SHOT, with_ipv6=True),
     # Drop frames to the link-local MAC addresses 01:80:c2:00:00:01 to 01:80:c2:00:00:0f.
     # Linux bridges pass link-local frames to the host, exposing it to VMs (net/bridge/br_input.c).
     # Allow 01:80:c2:00:00:00, because a bridge without STP treats it as ordinary multicast.

@@ -28,6 +28,9 @@ from vswitchctl.model.state.resources import Owner
 KERNEL_DATAPATH: Final = "openvswitch"
 """The link kind of `ovs-system`. That device represents the kernel datapath of Open vSwitch."""
 
+_UNTAGGED_UPPER_KINDS: Final = UPPER_DEVICE_KINDS - {"vlan"}
+_GUEST_BRIDGES: Final = ("virbr", "docker")
+
 
 class NeededFilter(NamedTuple):
     """Describes which tc ingress filter vswitchctl must install on a device.
@@ -42,7 +45,11 @@ class NeededFilter(NamedTuple):
 
 
 def needed_filters(
-    root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool], links: Collection[Link]
+    root: Contents,
+    foreign: ForeignDevices,
+    has_filter: Callable[[int], bool],
+    has_default_route: Callable[[int], bool],
+    links: Collection[Link],
 ) -> Iterator[NeededFilter]:
     """Decide which tc ingress filter each of the `links` needs, and yield the decisions.
 
@@ -51,7 +58,11 @@ def needed_filters(
     """
     detours = dict(_detours(root, links))
     for link in links:
-        need = _need_of(root, link, foreign, detours, has_filter)
+        need: NeededFilter | None
+        if link.name in foreign.uplinks and link.marked is None:
+            need = _uplink_need(root, link, foreign.uplinks[link.name], has_default_route)
+        else:
+            need = _need_of(root, link, foreign, detours, has_filter)
         if need is not None:
             yield need
 
@@ -64,8 +75,6 @@ def _need_of(
     has_filter: Callable[[int], bool],
 ) -> NeededFilter | None:
     """Decide which filter one device needs. Return None to leave the device as it is."""
-    if link.name in foreign.uplinks and link.marked is None:
-        return _uplink_need(root, link, foreign.uplinks[link.name])
     if link.is_host_side:
         return _host_side_need(root, link)
     if link.index in detours:
@@ -133,9 +142,12 @@ def is_kernel_port(root: Contents, link: Link) -> bool:
 
 
 def _is_used_by_host(root: Contents, link: Link) -> bool:
-    """Return whether a device has an IP address, a master, or an upper device such as a VLAN."""
+    """Return whether a device has an IP address, a master, or an upper device such as a macvlan.
+
+    A VLAN device does not count, because the filter of an uplink passes tagged frames.
+    """
     return bool(root.global_addresses.get(link.index) or link.master) or any(
-        upper.kind in UPPER_DEVICE_KINDS and upper.peer == link.index and upper.peer_nsid is None
+        upper.kind in _UNTAGGED_UPPER_KINDS and upper.peer == link.index and upper.peer_nsid is None
         for upper in root.by_index.values()
     )
 
@@ -155,10 +167,20 @@ def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
     return HostFilter.ALL if _linux_bridge_of(root, link) is None else HostFilter.LINK_LOCAL
 
 
-def _uplink_need(root: Contents, link: Link, owner: Owner) -> NeededFilter:
-    if _is_used_by_host(root, link):
+def _uplink_need(
+    root: Contents, link: Link, owner: Owner, has_default_route: Callable[[int], bool]
+) -> NeededFilter:
+    if _is_used_by_host(root, link) or has_default_route(link.index):
         return NeededFilter(link, owner=None, kind=None)
-    return NeededFilter(link, owner, HostFilter.ALL)
+    return NeededFilter(
+        link, owner, HostFilter.UNUSED_UPLINK if _has_address(root) else HostFilter.WAITING_UPLINK
+    )
+
+
+def _has_address(root: Contents) -> bool:
+    """Check whether the host has an address, apart from those on the bridges of libvirt and Docker."""
+    addressed = (root.by_index.get(index) for index, addresses in root.global_addresses.items() if addresses)
+    return any(link and not link.name.startswith(_GUEST_BRIDGES) for link in addressed)
 
 
 def _tap_need(

@@ -19,6 +19,12 @@ class HostFilter(StrEnum):
     LINK_LOCAL = "link-local"
     """Drop only link-local frames, which a Linux bridge would otherwise deliver to the host."""
 
+    UNUSED_UPLINK = "unused-uplink"
+    """Hide all untagged frames, except those with which the host's DHCP client gets a lease."""
+
+    WAITING_UPLINK = "waiting-uplink"
+    """Also pass SLAAC and DHCPv6, because the host has no address through which it could be reached."""
+
 
 class Redirect(NamedTuple):
     """An ingress filter that sends all frames out of another device, and so hides them from the host too."""
