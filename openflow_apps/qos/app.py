@@ -93,7 +93,8 @@ def _queue_actions(queued: bool) -> list[Action]:
 
 @function_cache(maxsize=16384)
 def _port_meters(limits: PortLimits) -> tuple[Meter, ...]:
-    return (*_rate_meters(limits), *storm_control.port_meters(limits))
+    own_rates = _rate_meters(limits) if limits.nic is None else ()
+    return (*own_rates, *storm_control.port_meters(limits))
 
 
 def _rate_meters(limits: PortLimits) -> Iterator[Meter]:
@@ -115,11 +116,13 @@ class _PortFlowBuilder:
     def __init__(self, port: SwitchPort, limits: PortLimits) -> None:
         self._port = port.ofport
         self._limits = limits
-        self._cookie = cookie(limits.owner)
+        holder = limits.nic or limits
+        self._number = holder.number
+        self._cookie = cookie(holder.owner)
 
     def _build_flow(self, template: Template, slot: int | None, **values: int) -> Flow:
         if slot is not None:
-            values["meter"] = meter_id(self._limits.number, slot)
+            values["meter"] = meter_id(self._number, slot)
         return template(self._cookie, port=self._port, **values)
 
     def outbound_flows(self) -> Iterator[Flow]:

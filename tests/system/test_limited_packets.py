@@ -5,11 +5,14 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import random
 import re
 import select
+import socket
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -21,7 +24,8 @@ from tests.support.commands import run
 from tests.support.daemon.servers import crash_and_return
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.rate_limits import example
-from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet, socket_in
+from tests.support.traffic.pings import until_pinged
 from tests.support.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.both_datapaths
@@ -458,3 +462,59 @@ def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: P
     stack.cli("destroy", "kept", "--yes")
     assert qdiscs(uplink) == {"tbf"}
     assert stack.vsctl("--bare", "--columns=type", "list", "QoS") == "linux-htb", "none of ours is left"
+
+
+TRUNK = """
+name: trunk
+networks:
+  web: {subnets: 10.1.0.0/24, vlan: 100}
+  db: {subnets: 10.2.0.0/24, vlan: 101, storm: {broadcast: 1000}}
+  dmz: {subnets: 10.3.0.0/24, vlan: 102}
+qos: {slow: {max_rate: 2mbit}}
+nodes:
+  br0: {kind: bridge}
+  fw:
+    kind: namespace
+    bridge: br0
+    interfaces: {eth0: {network: web, ip: 10.1.0.1/24, trunk: all, qos: slow}}
+  peer:
+    kind: namespace
+    bridge: br0
+    interfaces:
+      eth0: {network: web, ip: 10.1.0.2/24}
+      eth1: {network: db, ip: 10.2.0.2/24}
+      eth2: {network: dmz, ip: 10.3.0.2/24}
+"""
+
+
+@pytest.mark.parametrize(("sender", "receiver", "last"), [("fw", "peer", 2), ("peer", "fw", 1)])
+def test_the_networks_of_a_trunk_share_the_limit_of_its_nic(
+    stack: Stack, tmp_path: Path, sender: str, receiver: str, last: int
+) -> None:
+    (tmp_path / "trunk.yaml").write_text(TRUNK)
+    stack.apply(tmp_path / "trunk.yaml")
+    for device, address in (("eth0.101", "10.2.0.1/24"), ("eth0.102", "10.3.0.1/24")):
+        run("ip", "-n", "fw", "address", "add", address, "dev", device)
+    addresses = [f"10.{network}.0.{last}" for network in (1, 2, 3)]
+    for address in addresses:
+        until_pinged(sender, address, "the address is resolved")
+    received = Counter[str]()
+    with (
+        socket_in(sender, socket.AF_INET, socket.SOCK_DGRAM) as client,
+        socket_in(receiver, socket.AF_INET, socket.SOCK_DGRAM) as server,
+    ):
+        server.bind(("0.0.0.0", 9964))
+        server.setblocking(False)
+        start = time.monotonic()
+        for _ in range(1000):  # Each network offers about 3 Mbit/s.
+            for address in random.sample(addresses, 3):
+                client.sendto(address.encode().ljust(1000), (address, 9964))
+            time.sleep(0.002)
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    received[server.recv(2000).decode().strip()] += 1000
+        seconds = time.monotonic() - start
+    assert received.keys() == set(addresses)
+    assert 8 * received.total() < 2e6 * (seconds + BURST_PART) * 1.1
+    traced = stack.call("trace", "fw:eth0.102", "peer:eth2", "--packet", "ip_src=10.3.0.1").stdout
+    assert "fw:eth0 may send 2mbit/s" in " ".join(traced.split())
