@@ -145,7 +145,7 @@ def test_what_the_host_masquerades_enters_only_on_request_or_after_an_upgrade(st
 
         assert apply(TOPOLOGY).returncode == 0
         assert_only_the_host_arrives(guest)
-        assert "admit_forwarded" in stack.cli(*trace, code=1)
+        assert "admit_forwarded" in stack.cli(*trace, code=2)
         run("nft", f"flush ruleset; {MASQUERADE}")
         assert_only_the_host_arrives(guest)
 
