@@ -1,0 +1,173 @@
+"""A cluster of 0.13.0 upgrades host by host, and keeps the traffic that the new defaults would take."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.support.installed.sockets import accept, connect, listen
+from tests.support.lab.labs import Lab
+from tests.support.lab.releases import installed
+from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.waiting import until
+
+HOSTS = ("hv1", "hv2", "hv3")
+TOPOLOGY = """
+name: site
+hosts:
+  hv1: {address: 192.0.2.1/24, underlay: eth1}
+  hv2: {address: 192.0.2.2/24, underlay: eth1}
+  hv3: {address: 192.0.2.3/24, underlay: eth1}
+networks:
+  lan: {subnets: 10.1.0.0/24, dhcp: true}
+  dmz: {subnets: 10.2.0.0/24}
+  back: {subnets: 10.3.0.0/24}
+nodes:
+  fabric: {kind: overlay, hosts: all}
+  host: {kind: host-port, bridge: br-hv1, interfaces: {dmz0: {network: dmz, ip: 10.2.0.250/24}}}
+  client:
+    kind: namespace
+    bridge: br-hv1
+    interfaces: {eth0: {network: lan, ip: 10.1.0.11/24}}
+    routes: [{to: 10.2.0.0/24, via: 10.1.0.1}, {to: 10.3.0.0/24, via: 10.1.0.2}]
+  firewall:
+    kind: namespace
+    bridge: br-hv2
+    interfaces:
+      eth0: {network: lan, ip: 10.1.0.1/24, allowed: {ip: 10.2.0.0/24}}
+      eth1: {network: dmz, ip: 10.2.0.1/24, allowed: {ip: 10.1.0.0/24}}
+  router: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: lan}, eth1: {network: back}}}
+  web:
+    kind: namespace
+    bridge: br-hv3
+    interfaces: {eth0: {network: dmz, ip: 10.2.0.11/24, acls: web}}
+    routes: {to: 10.1.0.0/24, via: 10.2.0.1}
+  db:
+    kind: namespace
+    bridge: br-hv3
+    interfaces: {eth0: {network: back, ip: 10.3.0.11/24}}
+    routes: {to: 10.1.0.0/24, via: 10.3.0.2}
+acls:
+  web: [{direction: in, action: allow, protocol: tcp, ports: 8000}]
+"""
+ROUTING = """
+ip -n router address add 10.1.0.2/24 dev eth0
+ip -n router address add 10.3.0.2/24 dev eth1
+for name in router firewall; do ip netns exec $name sysctl -qw net.ipv4.ip_forward=1; done
+"""
+CONTAINER = """
+ip netns add container
+ip link add docker0 up type veth peer name eth0 netns container
+ip address add 172.17.0.1/16 dev docker0
+ip netns exec container ethtool -K eth0 tx off
+ip -n container address add 172.17.0.2/16 dev eth0
+ip -n container link set eth0 up
+ip -n container route add default via 172.17.0.1
+sysctl -qw net.ipv4.ip_forward=1
+nft 'table ip nat { chain out { type nat hook postrouting priority 100; iifname docker0 masquerade; }; }'
+"""
+PATHS = (("client", "web"), ("client", "db"), ("container", "web"))
+SERVERS = {"web": "10.2.0.11", "db": "10.3.0.11"}
+PAYLOAD = bytes(100_000)
+
+
+class Traffic:
+    """TCP from hv1 to hv3: through the firewall, through the router, and from a container of the host."""
+
+    def __init__(self, lab: Lab, cleanup: ExitStack) -> None:
+        self._lab = lab
+        self._listeners = {
+            name: cleanup.enter_context(listen(self._namespace("hv3", name), address, 8000))
+            for name, address in SERVERS.items()
+        }
+        self._old = [cleanup.enter_context(self.connection(*path)) for path in PATHS]
+
+    def _namespace(self, host: str, name: str) -> Path:
+        return self._lab.machine(host).path(f"/run/netns/{name}")
+
+    @contextmanager
+    def connection(
+        self, client: str, server: str, timeout: float = 60
+    ) -> Iterator[tuple[socket.socket, ...]]:
+        with (
+            connect(self._namespace("hv1", client), SERVERS[server], 8000, timeout) as near,
+            accept(self._listeners[server]) as far,
+        ):
+            yield near, far
+
+    def assert_flows(self) -> None:
+        """Send full-size segments both ways, on the connections from before the upgrade and on new ones."""
+        with ExitStack() as cleanup, ThreadPoolExecutor(1) as thread:
+            new = [cleanup.enter_context(self.connection(*path)) for path in PATHS]
+            for near, far in (*self._old, *new):
+                for sender, receiver in ((near, far), (far, near)):
+                    sending = thread.submit(sender.sendall, PAYLOAD)
+                    with receiver.makefile("rb") as stream:
+                        assert stream.read(len(PAYLOAD)) == PAYLOAD
+                    sending.result()
+
+
+@pytest.mark.alone
+def test_an_upgrade_cuts_nothing_until_the_file_is_applied_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    release = str(installed(tmp_path, PREVIOUS_RELEASE.commit))
+    former = ("env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl")
+    file = tmp_path / "site.yaml"
+    file.write_text(TOPOLOGY)
+    monkeypatch.setenv("PYTHONPATH", release)
+    monkeypatch.setenv("PYTHONSAFEPATH", "1")
+
+    def words(*arguments: str) -> str:
+        return " ".join(lab.output("hv1", "vswitchctl", *arguments).split())
+
+    def settle() -> None:
+        until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are in sync")
+        traffic.assert_flows()
+        assert lab.run("hv1", "ip", "netns", "exec", "client", "cat", "/sys/class/net/eth0/mtu") == mtu
+
+    with Lab(file).running() as lab, ExitStack() as cleanup:
+        monkeypatch.undo()
+        assert {host["version"] for host in lab.api("hv1", "/hosts")} == {PREVIOUS_RELEASE.version}
+        lab.run("hv2", "sh", "-ec", ROUTING)
+        lab.run("hv1", "sh", "-ec", CONTAINER)
+        mtu = lab.run("hv1", "ip", "netns", "exec", "client", "cat", "/sys/class/net/eth0/mtu")
+        traffic = Traffic(lab, cleanup)
+        settle()
+        for number, host in enumerate(HOSTS):
+            lab.run(host, "vswitchctl", "restart")
+            settle()
+            # Both releases edit the topology while the cluster is mixed.
+            rule = ("acl", "add", "site", "web", "--from", "any", "--yes", "--tcp")
+            lab.run("hv1", "vswitchctl", *rule, f"900{number}")
+            settle()
+            if host != "hv3":
+                lab.run("hv3", *former, *rule, f"910{number}")
+                settle()
+            if host == "hv2":
+                # The exported file has keys that hv3 does not know, and they must not reach it.
+                exported = tmp_path / "exported.yaml"
+                text = lab.run("hv1", "vswitchctl", "export", "site")
+                assert "admit_forwarded: true" in text
+                exported.write_text(text.replace("any_source: true", "any_source: true, mac_ageing: 200"))
+                lab.run("hv1", "vswitchctl", "apply", str(exported), "--yes")
+                settle()
+
+        status = words("status")
+        for exposure in ("DNS queries leave", "count as that host", "can forge any source address"):
+            assert exposure in status
+        plan = words("apply", str(file), "--yes", "--overwrite")
+        for loss in ("no longer resolve", "can no longer use these host ports", "can no longer send from"):
+            assert loss in plan
+        assert "earlier release" not in words("status")
+        for path in PATHS[1:]:
+            with pytest.raises(TimeoutError), traffic.connection(*path, timeout=3):
+                pass
+
+        lab.run("hv1", "vswitchctl", "rollback", "site", "--to", "1", "--yes")
+        settle()
