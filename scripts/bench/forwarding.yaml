@@ -5,15 +5,15 @@ hosts:
   hv2: {address: 192.0.2.2/24, underlay: eth1}
 tenants: {red: {}}
 networks:
-  open: {tenant: red, subnets: [10.1.0.0/24]}
-  fenced: {tenant: red, subnets: [10.2.0.0/24]}
-  inner: {tenant: red, subnets: [10.3.0.0/24], gateway: 10.3.0.1}
-  outer: {tenant: red, subnets: [10.4.0.0/24], gateway: 10.4.0.1}
+  open: {tenant: red, subnets: [10.1.0.0/24], local_mtu: true}
+  fenced: {tenant: red, subnets: [10.2.0.0/24], local_mtu: true}
+  inner: {tenant: red, subnets: [10.3.0.0/24], gateway: 10.3.0.1, local_mtu: true}
+  outer: {tenant: red, subnets: [10.4.0.0/24], gateway: 10.4.0.1, local_mtu: true}
   wide: {tenant: red, subnets: [10.5.0.0/24]}
   site: {tenant: red, subnets: [10.6.0.0/24]}
   spare: {tenant: red}
-  hidden: {tenant: red, subnets: [10.10.0.0/24], gateway: 10.10.0.1}
-  wan: {tenant: red, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
+  hidden: {tenant: red, subnets: [10.10.0.0/24], gateway: 10.10.0.1, local_mtu: true}
+  wan: {tenant: red, subnets: [198.51.100.0/24], gateway: 198.51.100.2, local_mtu: true}
 routers:
   red: {tenant: red, networks: [inner, outer]}
   nat:

@@ -12,6 +12,7 @@ from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.load import load_yaml
 
 __all__ = ["connect"]
@@ -99,3 +100,25 @@ def test_a_rollback_after_a_destroy_brings_the_key_back_as_the_upgrades(upgraded
     stored = upgraded.submit(DocumentRequest(document, restored_keys=upgraded.upgrade_keys("site", 2)))
     assert resolvers(stored.topology) == KEPT
     assert len(stored.upgrade_keys) == 1
+
+
+OVERLAY = """
+name: site
+hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}
+nodes: {fabric: {kind: overlay, hosts: all}}
+networks:
+  web: {subnets: 10.1.0.0/24, libvirt: true}
+"""
+
+
+def test_a_stored_network_keeps_its_mtu_until_a_file_changes_it(server: IntentServer, connect: Open) -> None:
+    assert network_mtus(connect().submit(request(OVERLAY)).topology) == {"web": 1450}
+    forget_upgrade_keys(server.remote)
+    client = connect()
+    assert network_mtus(current(client, 1).topology) == {"web": 1500}
+    assert client.submit(request(OVERLAY)).generation == 1
+    client.submit(request(OVERLAY + "  db: {subnets: 10.2.0.0/24, libvirt: true}"))
+    assert network_mtus(current(connect(), 2).topology) == {"web": 1500, "db": 1450}
+    assert "local_mtu" not in str(server.rows("Network"))
+    client.submit(request(OVERLAY.replace("libvirt", "mtu: 1450, libvirt")))
+    assert not current(connect(), 3).upgrade_keys

@@ -12,7 +12,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.upgrade_keys import UpgradeKeys
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.topology.changed_defaults import names_by_default
+from vswitchctl.topology.changed_defaults import CHANGED_DEFAULTS, names_by_default
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.topology.upgrade_keys import present_keys, value_at
 
@@ -22,7 +22,22 @@ def lacks_upgrade_keys(host: StoredHost) -> bool:
     return parse_version(host.version) < parse_version("0.14.0")
 
 
-def remaining_keys(request: ChangeRequest, topology: Topology, basis: Basis) -> UpgradeKeys:
+def find_lasting_keys(request: ChangeRequest, topology: Topology, basis: Basis) -> UpgradeKeys:
+    """Return the keys that the user's file lacks, but that the changed topology gets nevertheless."""
+    if not isinstance(request, DocumentRequest) or request.restored_keys is not None or request.is_edit:
+        return ()
+    return tuple(
+        key
+        for key in basis.stored.upgrade_keys
+        if key.default in CHANGED_DEFAULTS
+        and CHANGED_DEFAULTS[key.default].outlasts(basis.stored.topology, topology, key)
+        and value_at(topology, key.path) == key.written
+    )
+
+
+def remaining_keys(
+    request: ChangeRequest, topology: Topology, basis: Basis, lasting: UpgradeKeys
+) -> UpgradeKeys:
     """Return the keys of the changed topology that still count as the upgrade's, and not as the user's."""
     keys = basis.stored.upgrade_keys
     if not isinstance(request, DocumentRequest):
@@ -34,8 +49,9 @@ def remaining_keys(request: ChangeRequest, topology: Topology, basis: Basis) -> 
         return present_keys(topology, keys)
     # The user's file says nothing about the standalone nodes that it leaves out.
     listed = request.document.topology.nodes
-    unlisted = tuple(key for key in keys if key.path[0] == "nodes" and key.path[1] not in listed)
-    return present_keys(topology, unlisted)
+    unlisted = {key.path for key in keys if key.path[0] == "nodes" and key.path[1] not in listed}
+    staying = unlisted | {key.path for key in lasting}
+    return present_keys(topology, tuple(key for key in keys if key.path in staying))
 
 
 def loss_warnings(stored: Stored, topology: Topology) -> Iterator[WarningView]:
@@ -46,6 +62,8 @@ def loss_warnings(stored: Stored, topology: Topology) -> Iterator[WarningView]:
         if value_at(topology, key.path) == key.written and value_at(topology, key.path[:-1]) is not None
     )
     for _, default, names in names_by_default(lost):
+        if not default.loss:
+            continue
         yield WarningView(
             code="default-changed",
             message=default.loss.format(names=list_some(names)),

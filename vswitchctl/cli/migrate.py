@@ -138,7 +138,7 @@ Force = Annotated[
         "--force",
         help=(
             "Migrate even to a host that is in maintenance, that only an unconfirmed change has added, or on "
-            "which the VM would lose a network."
+            "which the VM would lose a network, or if that lowers the MTU of running VMs."
         ),
     ),
 ]

@@ -13,6 +13,7 @@ from vswitchctl.model.document.nodes import HostPort
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.free_addresses import free_addresses
 from vswitchctl.topology.queries.way_out import networks_with_way_out
 from vswitchctl.topology.upgrade_keys import value_at
@@ -31,7 +32,9 @@ class ChangedDefault(NamedTuple):
     exposure: str
     """What `status` reports while the key is there, or '' if the former behaviour is harmless."""
     loss: str
-    """What a plan says if its file lacks the key."""
+    """What a plan says if its file lacks the key, or '' if the plan has a warning of its own."""
+    outlasts: Callable[[Topology, Topology, UpgradeKey], bool] = lambda before, after, key: False
+    """Returns whether the key stays, although a file without it replaces the topology."""
 
 
 def _forward_dns(topology: Topology) -> Iterator[Addition]:
@@ -64,6 +67,24 @@ def _admit_forwarded(topology: Topology) -> Iterator[Addition]:
             yield ("nodes", name, "admit_forwarded"), True
 
 
+def _keep_local_mtus(topology: Topology) -> Iterator[Addition]:
+    if not topology.hosts:
+        return
+    networks = {
+        name: network.model_copy(update={"local_mtu": True}) for name, network in topology.networks.items()
+    }
+    former = network_mtus(topology.model_copy(update={"networks": networks}))
+    for name, mtu in network_mtus(topology).items():
+        if mtu < former[name]:
+            yield ("networks", name, "local_mtu"), True
+
+
+def _has_same_mtu(before: Topology, after: Topology, key: UpgradeKey) -> bool:
+    """Check that a file does not ask for another MTU, which it would otherwise lower under running VMs."""
+    _, name, _ = key.path
+    return name in after.networks and after.networks[name].mtu == before.networks[name].mtu
+
+
 CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "dns-forwarding": ChangedDefault(
         _forward_dns,
@@ -83,6 +104,9 @@ CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
         exposure="an interface without 'ip' can forge any source address in these networks: {names}",
         loss="an interface without 'ip' can no longer send from the addresses of other interfaces and "
         "networks, as a router does, unless they are under its 'allowed', in these networks: {names}",
+    ),
+    "local-mtu": ChangedDefault(
+        _keep_local_mtus, key="local_mtu: true", exposure="", loss="", outlasts=_has_same_mtu
     ),
 }
 """The database stores the names, so they must not change."""

@@ -3,7 +3,7 @@ hosts:
   hv1: {address: 192.0.2.1/24, underlay: eth1, mtu: 9000}
   hv2: {address: 192.0.2.2}
 tenants: {red: {}}
-networks: {lan: {tenant: red, mtu: 9000}, here: {tenant: red}}
+networks: {lan: {tenant: red, mtu: 9000}, here: {tenant: red, local_mtu: true}}
 nodes:
   a: {kind: bridge, host: hv1}
   b: {kind: bridge, host: hv2}

@@ -1,4 +1,4 @@
-"""A file is warned about if a VM that joins would lower an MTU, and the MTU itself stays as it was."""
+"""The MTU of a network does not depend on where VMs join, unless the file asks for that."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ name: site
 hosts: {{hv1: {{address: 192.0.2.1, {host}}}, hv2: {{address: 192.0.2.2, {host}}}}}
 networks:
   web: {{subnets: 10.1.0.0/24, gateway: 10.1.0.1, libvirt: true, {web}}}
-  db: {{subnets: 10.2.0.0/24, gateway: 10.2.0.1}}
+  db: {{subnets: 10.2.0.0/24, gateway: 10.2.0.1, local_mtu: true}}
 routers: {{{routers}}}
 nodes:
   fabric: {{kind: overlay, hosts: all}}
@@ -42,17 +42,27 @@ def warned(document: Document) -> list[str]:
 
 
 @pytest.mark.parametrize("endpoints", ["", "11"])
-def test_a_network_that_does_not_span_hosts_yet_keeps_its_mtu_with_a_warning(endpoints: str) -> None:
-    document = site(endpoints=endpoints)
+@pytest.mark.parametrize("web", ["", "mtu: 9000"])
+def test_a_network_has_its_final_mtu_from_the_start(web: str, endpoints: str) -> None:
+    document = site(web, endpoints=endpoints)
+    assert network_mtus(document.require())["web"] == 1450
+    assert warned(document) == []
+
+
+@pytest.mark.parametrize("endpoints", ["", "11"])
+def test_a_local_mtu_stays_with_a_warning_until_the_network_spans_hosts(endpoints: str) -> None:
+    document = site("local_mtu: true", endpoints=endpoints)
     assert network_mtus(document.require())["web"] == 1500
     assert warned(document) == ["networks.web.mtu"]
     (warning,) = (warning for warning in document.warnings if warning.path == "networks.web.mtu")
     assert "from 1500 to 1450" in warning.message and "set 'mtu: 1450'" in warning.remedy
 
 
-@pytest.mark.parametrize("keys", [{"web": "mtu: 1450"}, {"host": "mtu: 1550"}, {"endpoints": "12"}])
+@pytest.mark.parametrize(
+    "keys", [{"web": "local_mtu: true, mtu: 1450"}, {"host": "mtu: 1550"}, {"endpoints": "12"}]
+)
 def test_an_mtu_that_cannot_drop_gets_no_warning(keys: dict[str, str]) -> None:
-    assert warned(site(**keys)) == []
+    assert warned(site(**{"web": "local_mtu: true", **keys})) == []
 
 
 def test_the_other_networks_of_the_router_are_warned_about_if_they_have_interfaces() -> None:

@@ -12,7 +12,7 @@ from vswitchctl.topology.graph.mtu import find_mtus_after_joining, network_mtus
 def check_mtus_after_joining(subject: Subject) -> Iterator[Issue]:
     """Warn if a network's MTU will drop when joining VMs spread it, or its router, over several hosts.
 
-    The MTU is not lowered in advance, because an upgrade would then change it under the VMs of working sites.
+    That can happen only to a network with `local_mtu`.
     """
     topology = subject.topology
     if subject.lacks("hosts") or not any(network.libvirt for network in topology.networks.values()):

@@ -29,7 +29,7 @@ hosts: {hv1: {address: 192.0.2.1/24}, hv2: {address: 192.0.2.2/24}, hv3: {addres
 tenants: {red: {}, sec: {}}
 networks:
   web: {tenant: red, mtu: 1450}
-  span: {tenant: sec}
+  span: {tenant: sec, local_mtu: true}
 nodes:
   br1: {kind: bridge, host: hv1}
   br2: {kind: bridge, host: hv2}
@@ -56,7 +56,7 @@ NEIGHBOUR = "  spy: {kind: namespace, tenant: sec, bridge: br2, interfaces: {eth
         ("links:", NEIGHBOUR, "network 'span' also has 'spy:eth0'"),
         ("span: {tenant: sec", "span: {libvirt: true, tenant: sec", "also has the key 'libvirt'"),
         ("{network: span}", "{network: span, mtu: 1400}", "sensor 'ids:eth0' has MTU 1400"),
-        (", mtu: 1450", "", "the tunnel from bridge 'br1' to the sensor has MTU 1450"),
+        ("mtu: 1450", "local_mtu: true", "the tunnel from bridge 'br1' to the sensor has MTU 1450"),
         ("bridge: br1", "bridge: br3", "no link or tunnel leads from bridge 'br3' to bridge 'br2'"),
         (
             "mtu: 1450",
