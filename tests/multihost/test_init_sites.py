@@ -54,3 +54,20 @@ def test_a_site_template_connects_its_hosts_and_the_outside(template: str, tmp_p
 
         proposed = lab.run("hv2", "vswitchctl", "init", "-", "--template", template)
         assert list(load_text(proposed, "yaml").require().hosts) == ["hv1", "hv2"]
+
+
+@pytest.mark.both_datapaths
+def test_an_overlay_is_encrypted_if_the_hosts_of_the_cluster_can(datapath: str, tmp_path: Path) -> None:
+    options = f"--template overlay {OPTIONS['overlay']}".split()
+    assert CommandLine(tmp_path / "api.sock", tmp_path).run("init", "site.yaml", *options).code == 0
+    with Lab(tmp_path / "site.yaml").running() as lab:
+        text = lab.run("hv1", "vswitchctl", "init", "-", "--name", "site", *options)
+        assert (load_text(text, "yaml").require().nodes["fabric"].encryption == "wireguard") == (
+            datapath == "system"
+        )
+        lab.run("hv1", "sh", "-c", 'printf %s "$1" | vswitchctl apply - --yes', "sh", text)
+        until(
+            lambda: {part["health"] for part in lab.api("hv1", "/health?kind=tunnel")} == {"ok"},
+            "the tunnels work",
+        )
+        assert lab.succeeds("hv2", "ip", "link", "show", "vswitchctl-wg") == (datapath == "system")

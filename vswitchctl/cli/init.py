@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -19,6 +19,7 @@ from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.shell_words import shell_word
+from vswitchctl.starter.encryption import EncryptionSupport
 from vswitchctl.starter.request import (
     Request,
     Template,
@@ -29,6 +30,7 @@ from vswitchctl.starter.request import (
 )
 
 if TYPE_CHECKING:
+    from vswitchctl.model.views.inventory import HostView
     from vswitchctl.starter.proposal import Proposal
 
 DEFAULT_FILE = Path("topology.yaml")
@@ -48,7 +50,7 @@ def init(
             help=(
                 "The template for the topology. The template 'nat' describes one host with NAT. The "
                 "template 'trunk' connects several hosts through a VLAN trunk, and 'overlay' connects "
-                "several hosts through VXLAN tunnels."
+                "several hosts through VXLAN tunnels, which are encrypted if the hosts support WireGuard."
             ),
         ),
     ] = Template.NAT,
@@ -152,7 +154,9 @@ def init(
     # The template 'nat' lists no hosts, so it does not need this host's name.
     own_name = "" if template is Template.NAT else context.settings(ctx).host
     host_network = read_host_network()
-    proposal = propose(request, host_network, own_name, _cluster_hosts(ctx, request))
+    views = _cluster_hosts(ctx, request)
+    cluster = {view.name: _parse_host_ip(view.address) for view in views}
+    proposal = propose(request, host_network, own_name, cluster, _find_encryption_support(request, views))
     text = render(proposal, with_schema=not to_stdout)
     init_files.check_text(text)
 
@@ -193,25 +197,35 @@ def _default_name(file: Path, template: Template) -> str:
     return "local" if template is Template.NAT else "site"
 
 
-def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
-    """Fetch the names and IP addresses of the cluster's hosts, if the topology template needs them.
+def _find_encryption_support(request: Request, views: Sequence[HostView]) -> EncryptionSupport:
+    from vswitchctl.drivers.kernel_modules import has_module
 
-    Return an empty dictionary if the request fails.
-    """
+    if request.template is not Template.OVERLAY:
+        return EncryptionSupport()
+    hosts = {}
+    for view in views:
+        if view.can_encrypt is not None:
+            hosts[view.name] = view.can_encrypt
+        elif view.datapath == "netdev":  # Allowance for 0.13.0: its daemon reports only the datapath.
+            hosts[view.name] = False
+    return EncryptionSupport(hosts, here=has_module("openvswitch") and has_module("wireguard"))
+
+
+def _cluster_hosts(ctx: typer.Context, request: Request) -> Sequence[HostView]:
+    """Fetch the cluster's hosts if the topology template needs them. Return none if the request fails."""
     from vswitchctl.api_client.client import Client
 
-    needs_addresses = request.template is Template.OVERLAY and not all(request.hosts.values())
-    if request.template is Template.NAT or (request.hosts and not needs_addresses):
-        return {}
+    if request.template is Template.NAT or (request.hosts and request.template is Template.TRUNK):
+        return ()
     daemon = context.daemon_at(ctx)
     try:
         with Client(daemon) as client:
-            return {host.name: _parse_host_ip(host.address) for host in client.hosts()}
+            return client.hosts()
     except VswitchctlError as error:
         # Do not warn if the local daemon is not running, which is normal on a new installation.
         if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
             warning_line(f"cannot list the hosts of the cluster: {error.message}")
-        return {}
+        return ()
 
 
 def _parse_host_ip(endpoint: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, ip_network
 from itertools import count
 from typing import Final
@@ -12,6 +12,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.starter.addresses import Outside, choose_outside, example_outside, inside_subnets
+from vswitchctl.starter.encryption import EncryptionChoice, EncryptionSupport, choose_encryption
 from vswitchctl.starter.hosts import SiteHosts, choose_hosts
 from vswitchctl.starter.request import Request, Template
 from vswitchctl.starter.uplinks import UplinkChoice, choose_uplink, obstacle
@@ -55,11 +56,12 @@ class Proposal:
     host_device: str
     no_uplink_check: str = ""
     through_host: bool = False
+    encryption: EncryptionChoice = field(default_factory=EncryptionChoice)
 
     @property
     def checks(self) -> list[str]:
         """Return the notes that ask the user to review the values that `init` guessed."""
-        checks = [self.hosts.check, self.no_uplink_check]
+        checks = [self.hosts.check, self.encryption.check, self.no_uplink_check]
         if self.uplink is not None and self.outside is not None:
             outside = self.outside
             checks += [self.uplink.check, outside.subnet_check, outside.address_check, outside.next_hop_check]
@@ -98,7 +100,13 @@ def _choose_way_out(request: Request, host: HostNetwork) -> _WayOut:
     return _WayOut(no_uplink_check=check)
 
 
-def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping[str, str]) -> Proposal:
+def propose(
+    request: Request,
+    host: HostNetwork,
+    own_name: str,
+    cluster: Mapping[str, str],
+    support: EncryptionSupport | None = None,
+) -> Proposal:
     """Propose a value for every option that the user omitted. Raise UserError if an option is unusable."""
     way_out = _choose_way_out(request, host)
     uplink = way_out.uplink
@@ -121,6 +129,9 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
     )
     network_count = 1 if request.template is Template.NAT else 2
     subnets = [request.subnet] if request.subnet else inside_subnets(network_count, rest_of_host, taken)
+    encryption = EncryptionChoice()
+    if request.template is Template.OVERLAY:
+        encryption = choose_encryption(request, hosts.addresses, support or EncryptionSupport())
     return Proposal(
         request=request,
         subnets=tuple(subnets),
@@ -131,6 +142,7 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
         host_device=host_device,
         no_uplink_check=way_out.no_uplink_check,
         through_host=way_out.through_host,
+        encryption=encryption,
     )
 
 

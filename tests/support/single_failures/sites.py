@@ -56,8 +56,6 @@ def _write_template(kind: str, directory: Path) -> dict[str, Any]:
     assert ("through_host" in document["routers"]["edge"]) == (kind == "through_host")
     if kind == "wireguard":
         document["nodes"]["fabric"]["encryption"] = "wireguard"
-        for network in ("web", "db"):
-            document["networks"][network]["mtu"] = 1390
     return document
 
 

@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.inventory.caller_parts import concerns_caller
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import REPLY_TIMEOUT, active_gateways
 from vswitchctl.diagnostics.inventory.views import State, Statuses
+from vswitchctl.drivers.kernel_modules import has_module
 from vswitchctl.errors import Conflict, RetryableError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.entity_id import Section
@@ -87,6 +88,7 @@ class ObservedService(DeclaredService):
                     if outcome.verified
                 },
                 datapath=datapath,
+                can_encrypt=(datapath == "system" and has_module("wireguard")) if datapath else None,
                 ovs_version=version,
                 topologies=sum(
                     stored.concerns(self._host) for stored in self._local_database.read().values()

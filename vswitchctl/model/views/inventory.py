@@ -110,6 +110,13 @@ class HostView(View):
     datapath: str = Field(
         "", description="The datapath type that the host uses for bridges with 'datapath: auto'."
     )
+    can_encrypt: bool | None = Field(
+        None,
+        description=(
+            "True if the host can encrypt tunnels, which needs the kernel datapath and WireGuard. Null if "
+            "that is unknown."
+        ),
+    )
     ovs_version: str = ""
     topologies: int = 0
     flows: int = 0
