@@ -82,6 +82,7 @@ class UnconfirmedChanges(DatabaseWorker):
         self._deadlines = RollbackDeadlines(host, run_dir)
         self._handled: frozenset[Unconfirmed] = frozenset()
         self._last_error = ""
+        self._started_at = since_boot()
         self._caught_up_at = math.inf
         self._is_catching_up = True
 
@@ -96,7 +97,7 @@ class UnconfirmedChanges(DatabaseWorker):
         self._handled &= waiting
         for change in sorted(waiting - self._handled):
             if self._seconds_until_rollback(change, deadlines[change]) <= 0:
-                self._expire(change)
+                self._expire(change, is_overdue=deadlines[change] < self._started_at)
         # A change that is due but not handled has failed to roll back, so it is retried after a pause.
         delays = [
             self._seconds_until_rollback(change, deadlines[change]) or RETRY_INTERVAL
@@ -119,8 +120,9 @@ class UnconfirmedChanges(DatabaseWorker):
             LOG.exception("cannot plan the rollback of topology '%s'", name, extra={"topology": name})
             return ["may cut any traffic, because its plan has failed"]
 
-    def _expire(self, change: Unconfirmed) -> None:
-        interruptions = self._read_interruptions(change)
+    def _expire(self, change: Unconfirmed, *, is_overdue: bool) -> None:
+        # After a boot, the host would put an overdue change into effect while it waits for the plan.
+        interruptions = [] if is_overdue else self._read_interruptions(change)
         try:
             self._roll_back(change)
         except (NotFound, Outdated, Forbidden) as error:
@@ -154,6 +156,8 @@ class UnconfirmedChanges(DatabaseWorker):
             f"generation {change.generation} of topology {change.topology} was not confirmed in time, "
             f"so the topology is {outcome}"
         )
+        if is_overdue:
+            message += ". The time had run out before this host's daemon started"
         if interruptions:
             message += f". The rollback {_join_interruptions(interruptions)}"
         LOG.warning("%s", message, extra={"topology": change.topology})

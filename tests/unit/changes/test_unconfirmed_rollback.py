@@ -55,14 +55,17 @@ def test_a_change_of_other_hosts_alone_is_rolled_back_without_a_pass_here(
 
 
 def message_of_expiry(
-    find_interruptions: Callable[[Unconfirmed], list[InterruptionView]], run_dir: Path
+    find_interruptions: Callable[[Unconfirmed], list[InterruptionView]],
+    run_dir: Path,
+    *,
+    is_overdue: bool = False,
 ) -> str:
     rows = Rows()
-    rows.append(LATE)
     events: list[NewEvent] = []
     changes = UnconfirmedChanges(
         "hv1", rows, rows.remove, find_interruptions, SimpleNamespace(record=events.append), run_dir
     )
+    rows.append(LATE if is_overdue else LATE._replace(until=datetime.now(UTC) + timedelta(seconds=0.1)))
     changes.start()
     try:
         until(lambda: events, "the change has expired")
@@ -84,6 +87,12 @@ def test_a_defect_in_the_plan_does_not_prevent_the_rollback(tmp_path: Path) -> N
         raise KeyError(change.topology)
 
     assert message_of_expiry(fail, tmp_path).endswith("may cut any traffic, because its plan has failed")
+
+
+def test_a_change_that_expired_before_the_start_waits_for_no_plan(tmp_path: Path) -> None:
+    planned: list[Unconfirmed] = []
+    message = message_of_expiry(lambda change: planned.append(change) or [], tmp_path, is_overdue=True)
+    assert not planned and message.endswith("before this host's daemon started")
 
 
 class Clocks:
