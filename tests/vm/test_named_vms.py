@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.support.samples.named_vms import NAMED, edited_text
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
+from vswitchctl.client import Client
 
 WEB1, APP1 = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
 
@@ -57,6 +58,21 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     for source, allowed_port, blocked_port in (("web1", "5432", "6379"), ("app1", "6379", "5432")):
         stack.cli("trace", source, "db", "--tcp", allowed_port)
         stack.cli("trace", source, "db", "--tcp", blocked_port, code=2)
+
+    generation = stack.get("/topologies/shop")["view"]["generation"]
+    with Client(socket=stack.run_dir / "api.sock") as client:
+        graph = client.graph("shop")
+        assert {name for name, joined in graph.nodes(data="joined") if joined} == {"web1", "app1"}
+        assert client.apply(graph).generation == generation
+    exports = [host.directory / name for name in ("shop.graphml", "shop.json", "shop.yaml")]
+    for exported in exports[:2]:
+        stack.cli("graph", "shop", "--output", str(exported))
+    with stack.http() as http:
+        exports[2].write_text(http.get("/topologies/shop:text").raise_for_status().text)
+        reply = http.put("/topologies/shop", json={"topology": stack.get("/topologies/shop")["document"]})
+    assert reply.status_code == 422 and "out of its port group" in reply.text
+    for exported in exports:
+        assert "0 to add, 0 to change, 0 to remove" in stack.cli("plan", str(exported))
 
     file.write_text(edited_text(("[web/web1]", "[web/ap1]")))
     plan = stack.cli("plan", str(file), code=2)

@@ -21,7 +21,6 @@ from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, Star
 from vswitchctl.starter.proposal import propose
 from vswitchctl.starter.request import Request, parse_subnet
 from vswitchctl.starter.templates import render
-from vswitchctl.topology.dangling_references import exported
 from vswitchctl.topology.formats.input_files import FORMATS
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import load_text, load_yaml
@@ -90,8 +89,9 @@ def read(text: TopologyText, host: HostDep) -> ReadTopology:
     responses={200: {"content": {TEXT_MEDIA_TYPE: {"schema": {"type": "string"}}}}},
 )
 def text(topology: str, host: HostDep) -> Response:
-    """Return a stored topology as a YAML file, without the comments of the original file."""
-    return Response(dump_yaml(exported(host.inventory.stored(topology))), media_type=TEXT_MEDIA_TYPE)
+    """Return a stored topology as a YAML file, without its original comments and without joined VMs."""
+    declared = host.inventory.past(topology, host.inventory.stored(topology).generation).topology
+    return Response(dump_yaml(declared), media_type=TEXT_MEDIA_TYPE)
 
 
 @router.get("/{topology}:file", operation_id="get_topology_file")
