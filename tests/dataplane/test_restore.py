@@ -19,6 +19,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
+from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load_text
 
@@ -260,3 +261,54 @@ def test_the_database_of_each_release_runs_on_a_host_with_another_name(fresh, re
         stored = intent[json.loads(shown.read_text())["document"]["name"]]
         assert stored.concerns(result.host), result.warnings
         assert planned.decode(stored.topology.name).topology == stored.declared
+
+
+def add_tokens(site, *names):
+    with site.on("hv1") as client:
+        for name in names:
+            client.add_token(StoredToken(f"id-{name}", name, Role.ADMIN, digest=name, created=1))
+
+
+def revoke(site, name):
+    with site.on("hv1") as client:
+        client.remove_token(f"id-{name}")
+
+
+def token_names(site):
+    return sorted(row["name"] for row in site.rows("Token").values())
+
+
+def test_a_revoked_token_stays_revoked_and_undoing_the_restore_loses_no_other(old, file):
+    add_tokens(old, "leaver", "monitoring")
+    old.backup(file)
+    revoke(old, "leaver")
+    add_tokens(old, "later")
+    previous, result = Restore(old.server.settings, file).run()
+    assert (result.tokens, result.revoked_tokens) == (["monitoring"], ["leaver"])
+    assert token_names(old) == ["monitoring"]
+    old.restore(file)
+    assert token_names(old) == ["monitoring"]
+    old.restore(previous)
+    assert token_names(old) == ["later", "monitoring"]
+    revoke(old, "later")
+    old.restore(previous)
+    assert token_names(old) == ["monitoring"]
+
+
+def test_a_new_site_gets_the_tokens_and_remembers_its_own_revocations(old, fresh, file):
+    add_tokens(old, "a", "b", "c", "leaver")
+    fresh.apply()
+    fresh.restore(old.backup(file))
+    assert token_names(fresh) == ["a", "b", "c", "leaver"]
+    revoke(fresh, "leaver")
+    fresh.restore(file)
+    assert token_names(fresh) == ["a", "b", "c"]
+
+
+def test_a_token_that_has_ended_with_its_tenant_does_not_return_with_it(old, file):
+    with old.on("hv1") as client:
+        client.add_token(StoredToken("1", "customer", Role.VIEWER, digest="d", created=1, tenant="site"))
+        old.backup(file)
+        client.delete("site")
+    assert old.restore(file).revoked_tokens == ["customer"]
+    assert token_names(old) == []

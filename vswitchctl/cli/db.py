@@ -288,9 +288,9 @@ def restore(
     """Restore the topologies, the tokens and the history from a backup, and discard the current data.
 
     All hosts then change their networks to match the restored topologies. The address of each joined VM is
-    reserved until the VM comes back, on any host. The command first shows the plan of each topology and what
-    it cannot bring back, and asks for confirmation unless you give --yes or --json. It saves the previous
-    contents in a file.
+    reserved until the VM comes back, on any host. A token that was revoked after the backup stays revoked.
+    The command first shows the plan of each topology and what it cannot bring back, and asks for confirmation
+    unless you give --yes or --json. It saves the previous contents in a file.
 
     A single host takes over the topologies of the backup's host. If they list that host's name, this host
     takes the name, unless it has the setting 'host'. If its database is too damaged to start, the command
@@ -355,6 +355,8 @@ def _format_restored(file: Path, result: Restored) -> list[str]:
         f"topologies: {', '.join(result.topologies) or 'none'}",
         f"tokens: {', '.join(result.tokens) or 'none'}",
     ]
+    if result.revoked_tokens:
+        lines.append(f"tokens that stay revoked: {', '.join(result.revoked_tokens)}")
     if result.reserved:
         lines.append("these addresses are reserved until their endpoints come back:")
         lines += [f"  {entry.description}: {' '.join(entry.addresses)}" for entry in result.reserved]

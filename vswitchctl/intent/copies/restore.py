@@ -26,6 +26,7 @@ from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.intent.copies.copied_topologies import CopiedTopologies
+from vswitchctl.intent.copies.restored_tokens import RestoredTokens, last_write
 from vswitchctl.intent.joined_nics.assignments import delete_rows
 from vswitchctl.intent.joined_nics.notes import RESERVATION
 from vswitchctl.intent.joined_nics.reserved_nics import AddressedNic, Nics, plan_addresses
@@ -63,6 +64,7 @@ class Restored(NamedTuple):
     host: str
     topologies: Sequence[str]
     tokens: Sequence[str]
+    revoked_tokens: Sequence[str]
     reserved: Sequence[AddressedNic]
     warning_details: Sequence[WarningView]
 
@@ -125,7 +127,9 @@ class Restore:
         return previous, plan.result
 
     def _plan(self) -> _Plan:
-        current = read_rows(self._remote, self._schema, (TOPOLOGY, HOST, MEMBER, WRITE_LOG))
+        # One transaction reads all of these, so the guard on the last write also covers the tokens.
+        needed = (TOPOLOGY, HOST, MEMBER, WRITE_LOG, tables.TOKENS, tables.CLUSTER_RECORD)
+        current = read_rows(self._remote, self._schema, needed)
         return _Plan(self._settings, self._backup, current)
 
 
@@ -147,7 +151,8 @@ class _Plan:
             self._host = choose_name(backup, former_names & listed_names(backup), settings.host)
             self._site_hosts.add(self._host)
         adoption = plan_adoption(backup, former_names - {self._host}, self._host)
-        self.adopted_rows = adoption.applied_to(backup)
+        self._tokens = RestoredTokens(backup, current)
+        self.adopted_rows = {**adoption.applied_to(backup), tables.TOKENS: self._tokens.rows}
         self._topologies = _names(backup, TOPOLOGY)
         self._nics = Nics(backup)
         self._addresses = plan_addresses(self._nics, Nics(current), self._topologies)
@@ -158,9 +163,13 @@ class _Plan:
             *self._address_warnings(),
             *self._topology_warnings(),
         )
-        tokens = sorted(_names(backup, tables.TOKENS))
         self.result = Restored(
-            self._host, sorted(self._topologies), tokens, self._addresses.reserved, warnings
+            host=self._host,
+            topologies=sorted(self._topologies),
+            tokens=sorted(_names(self.adopted_rows, tables.TOKENS)),
+            revoked_tokens=sorted(self._tokens.revoked),
+            reserved=self._addresses.reserved,
+            warning_details=warnings,
         )
 
     def operations(self) -> Iterator[Operation]:
@@ -170,6 +179,7 @@ class _Plan:
         for row in self.adopted_rows[tables.CLUSTER_RECORD].values():
             if row["kind"] == tables.ACCEPTED_WARNING:
                 yield {"op": "insert", "table": tables.CLUSTER_RECORD, "row": row}
+        yield from self._tokens.record_operations()
         yield delete_rows(APPLIED)  # A topology is in sync only when its hosts have reported again.
         created_or_destroyed = _names(self._current, TOPOLOGY) ^ self._topologies
         for name in sorted(created_or_destroyed):
@@ -200,8 +210,11 @@ class _Plan:
             "until": "==",
             "rows": nics,
         }
-        last = max((row["number"] for row in self._current[WRITE_LOG].values()), default=0)
-        yield {"op": "insert", "table": WRITE_LOG, "row": {"number": last + 1}}  # See `write_log.py`.
+        # The first number fails after another write (see `write_log.py`). The second continues the count of
+        # the backup, so that the database is newer than that backup from now on.
+        last = last_write(self._current)
+        for number in sorted({last + 1, max(last, last_write(self.adopted_rows)) + 1}):
+            yield {"op": "insert", "table": WRITE_LOG, "row": {"number": number}}
 
     def _restored_moves(self) -> Iterator[dict[str, Any]]:
         """Yield the last migration of each node that a file declares, unless its topology exists already.
