@@ -126,8 +126,7 @@ def test_routes_answer_only_local_programs(tmp_path: Path) -> None:
         controller(tmp_path, {"notes.py": ROUTES}, "--wsapi-port", port),
         httpx.Client(base_url=f"http://127.0.0.1:{port}", trust_env=False) as http,
     ):
-        output = until_listening(tmp_path)
-        assert "every local user can program" in output
+        assert "warning" not in until_listening(tmp_path)
         assert run("ss", "-Hltn", f"sport = {port}").split()[3] == f"127.0.0.1:{port}"
         assert http.put("/notes/1", json="first").json() == "café"
         assert http.put("/notes/one", json="x").status_code == 404
@@ -143,6 +142,25 @@ def test_routes_answer_only_local_programs(tmp_path: Path) -> None:
             assert http.put("/notes/2", json="foreign", headers=headers).status_code == 403, headers
         local_page = {"Origin": "http://localhost:3000", "Sec-Fetch-Site": "cross-site", "Host": "[::1]:80"}
         assert http.get("/notes", headers=local_page).json() == {"1": "first"}
+
+
+@pytest.mark.parametrize(("host", "url_host"), [("127.0.0.1", "127.0.0.1"), ("::1", "[::1]")])
+def test_routes_and_websockets_serve_only_root_and_the_user_of_the_app(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, url_host: str
+) -> None:
+    port = free_port()
+    monkeypatch.setenv("SUDO_UID", "4321")
+
+    def status(user: int, path: str) -> str:
+        as_user = ("setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups")
+        options = ("-q", "-gs", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}")
+        return run(*as_user, "curl", *options, f"http://{url_host}:{port}{path}")
+
+    with controller(tmp_path, {"notes.py": ROUTES}, "--wsapi-port", port, "--wsapi-host", host):
+        until_listening(tmp_path)
+        assert [status(user, "/notes") for user in (0, 4321, 65534)] == ["200", "200", "403"]
+        # The WebSocket answers 400 to a request without a handshake, but only if the request gets that far.
+        assert [status(user, "/live") for user in (0, 65534)] == ["400", "403"]
 
 
 def test_without_a_port_the_app_runs_and_a_note_names_the_option(tmp_path: Path) -> None:

@@ -1,8 +1,9 @@
-"""Serve the REST routes of the apps. Nothing authenticates a client, so only local programs may be one."""
+"""Serve the REST routes of the apps. They have no login, so only root and their own user may call them."""
 
 from __future__ import annotations
 
 import logging
+import os
 import socket
 from collections.abc import Iterable
 from http import HTTPStatus
@@ -13,7 +14,7 @@ from urllib.parse import urlsplit
 from os_ken import cfg
 from os_ken.lib import hub
 
-from vswitchctl.app_runner.green.sockets import serve_wsgi
+from vswitchctl.app_runner.green.sockets import PEER_USER, serve_wsgi
 from vswitchctl.app_runner.supplied.wsgi import Response, WSGIApplication
 from vswitchctl.errors import UserError
 from vswitchctl.runtime import sandbox
@@ -56,19 +57,14 @@ def serve(server: socket.socket | None, contexts: Iterable[object]) -> None:
         server.close()
         LOG.warning("note: --wsapi-port has no effect, because no app has REST routes")
     else:
-        _announce(*server.getsockname()[:2])
+        if sandbox.is_inside():
+            _publish(*server.getsockname()[:2])
         hub.spawn(serve_wsgi, server, _LocalOnly(routes), LOG)
 
 
-def _announce(address: str, port: int) -> None:
-    """Say which users can reach the routes. In a sandbox, also open them for the user's programs outside."""
-    if not sandbox.is_inside():
-        LOG.warning(
-            "warning: the REST routes on port %s have no authentication, so every local user can program "
-            "these bridges, and forge the tracked connections of any tenant on this host",
-            port,
-        )
-    elif address != "127.0.0.1":
+def _publish(address: str, port: int) -> None:
+    """Open the routes in a sandbox for the user's programs outside, and say where they are."""
+    if address != "127.0.0.1":
         LOG.warning("note: to reach the REST routes from outside the sandbox, remove --wsapi-host")
     else:
         try:
@@ -80,7 +76,7 @@ def _announce(address: str, port: int) -> None:
 
 
 class _LocalOnly:
-    """Refuses what a browser on this computer sends for a page from elsewhere."""
+    """Refuses other users, and what a browser on this computer sends for a page from elsewhere."""
 
     def __init__(self, routes: WSGIApplication) -> None:
         self._routes = routes
@@ -94,7 +90,18 @@ class _LocalOnly:
         return body
 
 
+def _list_owners() -> set[int]:
+    """Return root and the user that has started the apps, even through sudo."""
+    owners = {0, os.geteuid()}
+    sudo_user = os.environ.get("SUDO_UID", "")
+    if os.geteuid() == 0 and sudo_user.isdecimal():
+        owners.add(int(sudo_user))
+    return owners
+
+
 def _find_objection(environ: dict[str, Any]) -> str | None:
+    if environ[PEER_USER]() not in _list_owners():
+        return "only root and the user that runs the app may use this port"
     # A page can make its own name resolve to loopback, but the header Host still has that name.
     if not _is_local_url("//" + environ.get("HTTP_HOST", "localhost")):
         return "the header Host does not name loopback; use localhost or 127.0.0.1 in the address"

@@ -65,7 +65,7 @@ def run(
             metavar="PORT",
             min=1,
             max=65535,
-            help="Serve the REST routes of the apps on this port of loopback, to every local user.",
+            help="Serve the REST routes of the apps on this port of loopback, to root and to you.",
         ),
     ] = None,
     config_files: Annotated[

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from gevent.pywsgi import WSGIHandler, WSGIServer
+
+from vswitchctl.runtime.socket_owner import find_peer_user
 
 Site = Callable[[dict[str, Any], Any], Iterable[Any]]
 """A WSGI application."""
@@ -15,12 +17,20 @@ Site = Callable[[dict[str, Any], Any], Iterable[Any]]
 TAKE_SOCKET = "vswitchctl.take_socket"
 """The WSGI variable with a function that returns the client's socket, on which HTTP then ends."""
 
+PEER_USER = "vswitchctl.peer_user"
+"""The WSGI variable with a function that returns the user ID of a local client, or None."""
+
 
 class _Handler(WSGIHandler):  # type: ignore[misc]
     def get_environ(self) -> dict[str, Any]:
         environ: dict[str, Any] = super().get_environ()
         environ[TAKE_SOCKET] = self._take_socket
+        environ[PEER_USER] = lambda: self._peer_user
         return environ
+
+    @cached_property
+    def _peer_user(self) -> int | None:
+        return find_peer_user(self.socket)
 
     def _take_socket(self) -> Any:
         self.headers_sent = True
