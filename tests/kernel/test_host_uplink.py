@@ -13,6 +13,7 @@ from pathlib import Path
 
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
+from tests.support.scenarios.named_host_port import named_host_port
 from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
@@ -49,7 +50,7 @@ def write(directory: Path, networks: str, device: str = "eth0") -> str:
 @contextlib.contextmanager
 def host() -> Iterator[socket.socket]:
     """This machine with all that it has on eth0, and a connection of its own by that."""
-    with outsider("site", "eth0", "192.0.2.1/24"):
+    with outsider("site", "eth0", "192.0.2.1/24"), named_host_port():
         for command in (
             "address add 192.0.2.10/24 dev eth0",
             "address add 192.0.2.20/24 dev eth0 label eth0:1 valid_lft 7200 preferred_lft 3600",
@@ -114,6 +115,33 @@ def test_a_connection_of_the_host_survives_its_interface_becoming_an_uplink(
         stack.cli("destroy", "lan", "--yes")
         assert belongings("eth0") == before
         assert answers(connection) and reaches("site", "192.0.2.10")
+
+
+def test_a_leased_nic_is_shared_only_if_something_can_renew_the_lease(stack: Stack, tmp_path: Path) -> None:
+    file = write(tmp_path, "network: site, shared_with_host: true")
+    with outsider("site", "eth0", "192.0.2.1/24"):
+        run(
+            "ip",
+            "address",
+            "add",
+            "192.0.2.10/24",
+            "dev",
+            "eth0",
+            "valid_lft",
+            "7200",
+            "preferred_lft",
+            "7200",
+        )
+        before = belongings("eth0")
+        for command in (("plan", file), ("apply", file, "--yes", "--confirm", "60")):
+            refused = stack.call(*command)
+            assert refused.returncode == 1 and "first configure DHCP for 'eth0-host'" in refused.stderr
+        assert belongings("eth0") == before
+        with named_host_port():
+            stack.cli("apply", file, "--yes")
+        assert belongings("eth0-host") == before and reaches("site", "192.0.2.10")
+        stack.cli("apply", write(tmp_path, "trunk: {site: 101}, shared_with_host: true"), "--yes")
+        stack.cli("destroy", "lan", "--yes")
 
 
 def test_a_trunk_leaves_the_untagged_frames_to_the_host(stack: Stack, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.installed.borrowed_programs import BorrowedPrograms, borrowed_programs
 from tests.support.installed.neighbours import NETWORK_MANAGERS, prepared_neighbour
+from tests.support.scenarios.named_host_port import named_host_port
 from tests.support.scenarios.outsiders import outsider, reaches
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
@@ -139,10 +140,12 @@ def count_returns(seconds: float) -> int:
 
 
 @pytest.fixture
-def file(tmp_path: Path) -> Path:
+def file(tmp_path: Path, programs: BorrowedPrograms) -> Iterator[Path]:
+    """The topology file. The daemon does not see the managers' files, so it gets one that names the port."""
     file = tmp_path / "shared-nic.yaml"
     file.write_text(TOPOLOGY)
-    return file
+    with named_host_port():
+        yield file
 
 
 def wait_until_online(device: str) -> None:

@@ -17,6 +17,7 @@ from tests.support.installed.sockets import listen, open_socket
 from tests.support.scenarios.nat_protocols import check_ftp, check_tftp
 from tests.support.scenarios.outsiders import outsider
 from tests.support.traffic.pings import until_pinged
+from vswitchctl.model.datapath_limits import SCTP_PORTS
 from vswitchctl.pipeline.client_shares import address_share
 from vswitchctl.runtime.time_scale import scaled
 
@@ -55,9 +56,10 @@ PROTOCOLS = pytest.mark.parametrize("kind", [socket.SOCK_DGRAM, socket.SOCK_STRE
 
 
 @pytest.fixture(scope="module", autouse=True)
-def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+def applied(shared: Stack, tmp_path_factory: pytest.TempPathFactory, datapath: str) -> Iterator[Stack]:
     file = tmp_path_factory.mktemp("shares") / "shares.yaml"
-    file.write_text(TOPOLOGY)
+    refuses_sctp = SCTP_PORTS.applies(datapath, shared.vsctl("get", "Open_vSwitch", ".", "ovs_version"))
+    file.write_text(TOPOLOGY.replace("protocol: sctp", "protocol: udp") if refuses_sctp else TOPOLOGY)
     with outsider("isp", "wan-out", f"{ISP}/24"):
         inside("ip", "link", "set", "lo", "up", namespace="isp")
         inside("ip", "route", "add", "local", "100.64.0.0/10", "dev", "lo", namespace="isp")

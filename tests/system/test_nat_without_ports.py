@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.daemon.offline_changes import daemon_stopped, store
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.nat import BLUE1, BLUE2, FAR, FILE, translated
 from tests.support.traffic.frames import socket_in
@@ -47,6 +48,14 @@ def test_the_limits_of_nat_without_ports_are_reported(translated: Stack, tmp_pat
     file = tmp_path / "nat.yaml"
     file.write_text(yaml.safe_dump(data))
     applied = translated.call("apply", str(file), "--yes")
+    assert (applied.returncode, SCTP_PORTS.reason in applied.stderr) == (int(ignores_ports), ignores_ports)
+
+    # The forwards of an earlier release keep working, and block no other change.
+    with daemon_stopped(translated):
+        store(translated, file.read_text())
+    file.write_text(yaml.safe_dump(data | {"description": "changed"}))
+    applied = translated.call("apply", str(file), "--yes")
+    assert applied.returncode == 0, applied
     assert (SCTP_PORTS.reason in " ".join((applied.stdout + applied.stderr).split())) == ignores_ports
 
     inbound = ("wan-out", NAT_ADDRESS, "--packet", f"ip_src={FAR}", "--sctp")
