@@ -137,6 +137,23 @@ def test_a_port_group_that_gives_up_its_last_inbound_rule_asks_too(open_office: 
     assert exported["acls"]["default-rest"] == [{"direction": "in", "action": "deny"}]
 
 
+def test_an_older_file_does_not_undo_the_change_of_a_form_unnoticed(
+    open_office: OpenOffice, stack: Stack, tmp_path: Path
+) -> None:
+    office = open_office()
+    page = office.page
+    show(page, "acl/office/postgres")
+    change_with_form(page, "Add rule", {"Protocol": "tcp", "Ports": "22"})
+    refused = stack.call("apply", str(tmp_path / "office.yaml"), "--yes")
+    assert refused.returncode == 1 and "--overwrite" in refused.stderr
+    office.wait_until_open("app", DATABASE, 22)
+
+    show(page, "edit/office")
+    expect(page.get_by_text("Ask the database team")).to_be_visible()
+    page.locator("input[type=file]").set_input_files(tmp_path / "office.yaml")
+    expect(preview(page)).to_contain_text("would be undone: ACL postgres changed")
+
+
 def test_the_default_deny_counts_what_no_rule_allows(open_office: OpenOffice) -> None:
     office = open_office()
     show(office.page, "acls")

@@ -8,6 +8,8 @@ import type { AppliedFile, TextFile } from "./files";
 export interface Draft extends TextFile {
   /** The applied file on which the edits are based. A new topology has none. */
   base?: AppliedFile;
+  /** Whether the text began as a file on the user's computer, which may lack later changes. */
+  isOwnFile?: boolean;
 }
 
 export const drafts = signal<ReadonlyMap<string, Draft>>(new Map());

@@ -24,7 +24,7 @@ import {
   loadStarter,
   readLocalFile,
 } from "./files";
-import { proposeText } from "./proposals";
+import { proposeOwnFile, proposeText } from "./proposals";
 import { ReviewDialog } from "./review_dialog";
 
 const CHECK_DELAY_MS = 500;
@@ -66,7 +66,7 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   async function openFile(input: HTMLInputElement) {
     const file = input.files?.[0];
     input.value = ""; // Otherwise, choosing the same file again would cause no event.
-    if (file) setDraft(name, { ...(await readLocalFile(file)), base: applied });
+    if (file) setDraft(name, { ...(await readLocalFile(file)), base: applied, isOwnFile: true });
   }
   function finishApply(topology: string) {
     appliedName.current = topology;
@@ -131,7 +131,7 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
       {reviewed && (
         <ReviewDialog
           title="Review the changes"
-          propose={() => proposeText(reviewed, reviewed.base)}
+          propose={() => (reviewed.isOwnFile ? proposeOwnFile : proposeText)(reviewed, reviewed.base)}
           onApplied={finishApply}
           onClose={closeReview}
         />

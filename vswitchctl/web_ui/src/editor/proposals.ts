@@ -112,6 +112,15 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   };
 }
 
+/** Plan a file from the user's computer, and name the changes since the last applied file that it would undo. */
+export async function proposeOwnFile(after: TextFile, base?: AppliedFile): Promise<Proposal> {
+  const proposal = await proposeText(after, base);
+  const undone = (proposal.plan.undone ?? []).map(
+    (change) => `${nameGeneration(change)} would be undone: ${change.summary}.`,
+  );
+  return { ...proposal, warnings: [...undone, ...proposal.warnings] };
+}
+
 export async function proposeStarter({
   checks = [],
   ...file
@@ -158,7 +167,7 @@ async function lastConfirmed(topology: string): Promise<number | undefined> {
 }
 
 /** Name a generation and its author, as in "Generation 5 by token helpdesk". */
-export const nameGeneration = ({ generation, by }: Schemas["GenerationView"]) =>
+export const nameGeneration = ({ generation, by }: { generation: number; by?: string }) =>
   `Generation ${generation}${by && ` by ${by}`}`;
 
 /** Return a sentence for each change that the running timer would roll back. */
