@@ -125,7 +125,7 @@ def check_dns_rule(host, vm):
     """Confine the VM to the names of the guide, and check that its addresses outlive the daemon."""
     document = yaml.safe_load(host.run("cat /root/topology.yaml"))
     (rule,) = yaml.safe_load(block("yaml", "name: builders"))["acls"]["build"]
-    document["acls"]["build"] = [rule | {"ports": 80}]
+    document["acls"]["build"] = [rule | {"ports": 80}, {"direction": "in", "action": "allow"}]
     document["networks"]["vms"]["portgroups"]["default"]["acls"] = "build"
     document["networks"]["vms"]["dhcp"] = {"resolvers": RESOLVER, "forward": "listed"}
     host.write("/root/names.yaml", yaml.safe_dump(document))

@@ -48,7 +48,7 @@ def test_the_download_goes_on_and_nothing_else_is_reached(hosts, tmp_path):
         "dhcp": {"resolvers": RESOLVER},
         "portgroups": {"default": {"acls": "updates"}},
     }
-    document["acls"]["updates"] = [RULE]
+    document["acls"]["updates"] = [RULE, {"direction": "in", "action": "allow"}]
     document["routers"] = {"edge": {"tenant": "red", "networks": "named", "through_host": "hv3"}}
     file.write_text(yaml.safe_dump(document, sort_keys=False))
 

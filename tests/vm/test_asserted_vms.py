@@ -36,6 +36,12 @@ def asserted_document(seed: int) -> dict:
     return document
 
 
+def without_policy(data):
+    if not isinstance(data, dict):
+        return data
+    return {key: without_policy(value) for key, value in data.items() if key not in ("acls", "expect")}
+
+
 def join(host: Hypervisor, stack: HypervisorStack, name: str, network: str, group: str, mac: str):
     """Boot a VM with the address that vswitchctl assigns to it. Return its console and that address."""
     host.define(name, Nic(mac, kind="network", source=network, portgroup=group))
@@ -75,6 +81,8 @@ def test_random_assertions_hold_for_the_vms_that_join(host: Hypervisor, stack: H
             )
         for seed in SEEDS:
             document = asserted_document(seed)
+            # Going straight from one random policy to the next could leave a direction without rules.
+            stack.apply_text(yaml.safe_dump(without_policy(document)))
             stack.apply_text(yaml.safe_dump(document))
             vms = []
             for name, (network, group, mac) in VMS.items():  # A document may assign another address.
