@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from openflow_apps.lan.arp_requests import request_flows
 from openflow_apps.lan.gateway import lan_flows
 from openflow_apps.lan.vlan_probe import probe_flows
 from vswitchctl.model.switch import Switch
@@ -25,12 +26,13 @@ class Lan(BuiltFromParts):
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the LAN flows in groups that can be recompiled separately.
 
-        All gateways share one group. Each uplink that replies to VLAN probes has its own group.
+        All gateways share two groups. Each uplink that replies to VLAN probes has its own group.
         """
         ports = [port for port in switch.ports for membership in port.memberships if membership.gateway]
         if ports:
-            inputs = without_duplicates(ports), switch.lan_gateways, switch.lan_watches
-            yield Part("gateways", inputs, lan_flows)
+            uplinks = without_duplicates(ports)
+            yield Part("gateways", (uplinks, switch.lan_gateways, switch.lan_watches), lan_flows)
+            yield Part("requests", (uplinks, switch.lan_gateways), request_flows)
         for port in switch.ports:
             if port.responder is not None:
                 yield Part(port.ofport, (cookie(port.owner), port.ofport, port.responder), probe_flows)

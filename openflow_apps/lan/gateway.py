@@ -4,8 +4,8 @@ A gateway has the same MAC address on all hosts, which would confuse physical sw
 therefore uses its own MAC address.
 
 Only the active host announces the gateway's IP address. Standby hosts still forward the frames that they
-receive, so traffic continues during a failover. ARP and ND requests never use the gateway's IP address as
-their source, because they would act as announcements.
+receive, so traffic continues during a failover. Their requests never use the gateway's IP address as
+the source, because they would act as announcements (see `arp_requests.py`).
 
 The hosts monitor each other with IEEE 802.1ag heartbeats (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
 """
@@ -67,7 +67,8 @@ _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_
 _MULTICAST = (f.GROUP_BIT, f.GROUP_BIT)
 
 
-def _next_table(port: SwitchPort) -> Table:
+def next_table_of(port: SwitchPort) -> Table:
+    """Return the table in which the frames from an uplink continue."""
     return CT_FROM if port.limits is None else QOS_FROM
 
 
@@ -136,7 +137,7 @@ def _output_actions(tagged: bool, /) -> list[Action]:
     return [push_vlan(), set_vlan(Var("vid")), output(Var("port"))] if tagged else [output(Var("port"))]
 
 
-def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
+def output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
     """Return the flow templates that send a gateway's frame to the LAN from this host's MAC address.
 
     The key is True for a network that has a VLAN tag on the uplink.
@@ -167,18 +168,14 @@ _ANNOUNCEMENT: dict[int, Match] = {
     4: {**_ARP, f.ARP_TPA: Var("address")},
     6: {**_ADVERTISEMENT, f.ETH_DST: _MULTICAST},
 }
-_ARP_REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
 _SOLICITATION: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NS}
 # These templates send a frame to the LAN. Their key is True for a tagged network too.
-_SEND_OTHER_FRAME = _output_templates(FROM_GATEWAY, {})
-_SEND_ARP = _output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
-_SEND_ADVERTISEMENT = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
-_SEND_GRATUITOUS_ARP = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
-# Keep the gateway's IP address out of the ARP and ND requests that go to the LAN.
-# Send ARP requests from 0.0.0.0, which all operating systems accept (RFC 5227 section 1.1).
-# Send neighbour solicitations from a link-local address.
-_SEND_ARP_PROBE = _output_templates(REQUEST, _ARP_REQUEST, _SET_ARP_SENDER_MAC, set_field(f.ARP_SPA, 0))
-_SEND_SOLICITATION = _output_templates(
+_SEND_OTHER_FRAME = output_templates(FROM_GATEWAY, {})
+_SEND_ARP = output_templates(REPLY, _ARP, _SET_ARP_SENDER_MAC)
+_SEND_ADVERTISEMENT = output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
+_SEND_GRATUITOUS_ARP = output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _SET_ARP_SENDER_MAC)
+# A solicitation comes from a link-local address, so that it changes no entry for the gateway's address.
+_SEND_SOLICITATION = output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
 )
 _DROP_ANNOUNCEMENT = {
@@ -217,8 +214,8 @@ def gateway_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
     yield from _announcement_flows(gateway, flow_cookie)
 
 
-def _sending_variables(gateway: LanGateway) -> dict[str, int]:
-    """Return the variables of the templates that `_output_templates` builds."""
+def sending_variables(gateway: LanGateway) -> dict[str, int]:
+    """Return the variables of the templates that `output_templates` builds."""
     variables = {
         "port": gateway.ofport,
         "network": gateway.tag,
@@ -233,12 +230,11 @@ def _sending_variables(gateway: LanGateway) -> dict[str, int]:
 def _sending_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]:
     """Yield the flows that send the gateway's frames to the LAN from this host's MAC address."""
     tagged = gateway.vid is not None
-    variables = _sending_variables(gateway)
+    variables = sending_variables(gateway)
     versions = {version for version, _ in gateway.addresses}
     yield _SEND_OTHER_FRAME[tagged](flow_cookie, **variables)
     if 4 in versions:
         yield _SEND_ARP[tagged](flow_cookie, **variables)
-        yield _SEND_ARP_PROBE[tagged](flow_cookie, **variables)
     if 6 in versions:
         yield _SEND_ADVERTISEMENT[tagged](flow_cookie, **variables)
         yield _SEND_SOLICITATION[tagged](flow_cookie, **variables, address=link_local_number(gateway.mac))
@@ -248,7 +244,7 @@ def _announcement_flows(gateway: LanGateway, flow_cookie: int) -> Iterator[Flow]
     """Yield the flows that let only one host announce each address and answer the requests for it."""
     uplink = {"port": gateway.ofport, "network": gateway.tag}
     tagged = gateway.vid is not None
-    variables = _sending_variables(gateway)
+    variables = sending_variables(gateway)
     ipv6_addresses = [address for version, address in gateway.addresses if version == 6]
     announced_ips, suppressed_ips = _divide_addresses(gateway)
 
@@ -280,7 +276,7 @@ def lan_flows(
 
     `ports` contains the gateways' uplinks and the patch ports that send failover heartbeats.
     """
-    next_tables = {port.ofport: _next_table(port) for port in ports}
+    next_tables = {port.ofport: next_table_of(port) for port in ports}
     heartbeat_ports = {watch.ofport for watch in watches}
     for port in ports:
         if port.ofport not in heartbeat_ports:

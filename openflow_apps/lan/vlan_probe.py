@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request
+from openflow_apps.lan.link_local import PROBING_SENDERS, probing_sender
 from openflow_apps.lan.loop_probe import LOOPBACK
 from vswitchctl import frames
 from vswitchctl.model.flow import Flow
@@ -77,6 +78,7 @@ _ND_TARGET = slice(48, 64)  # The target of a neighbour advertisement, after the
 
 # The replies of next hops. The IP addresses tell them from the traffic of an endpoint with a similar MAC.
 _ADDRESS_REPLIES: tuple[Match, ...] = (
+    {ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REPLY, f.ARP_TPA: PROBING_SENDERS},
     {ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REPLY, f.ARP_TPA: 0},
     {
         ETH_TYPE: f.ETH_TYPE_IPV6,
@@ -128,10 +130,20 @@ def _build_request(port: int, vid: int | None, station: int, peer_station: int) 
 
 
 @function_cache(maxsize=512)
-def address_request(port: int, vid: int | None, station: int, address: bytes) -> tuple[bytes, PacketOut]:
-    """Return the token of the expected reply, and an ARP probe (RFC 5227) or a neighbour solicitation."""
+def address_request(
+    port: int, vid: int | None, station: int, address: bytes, *, as_probe: bool = False
+) -> tuple[bytes, PacketOut]:
+    """Return the token of the expected reply, and an ARP request or a neighbour solicitation.
+
+    Its sender is a link-local address, or 0.0.0.0 for an ARP probe (RFC 5227).
+    """
     mac = (PROBER | station).to_bytes(6)
-    source_ip = bytes(4) if len(address) == 4 else (_ASKER_NETWORK | station).to_bytes(16)
+    if len(address) == 16:
+        source_ip = (_ASKER_NETWORK | station).to_bytes(16)
+    elif as_probe:
+        source_ip = bytes(4)
+    else:
+        source_ip = probing_sender(station).to_bytes(4)
     untagged = build_address_request(mac, source_ip, address)
     frame = frames.ethernet_frame(mac, untagged[:6], int.from_bytes(untagged[12:14]), untagged[14:], vid)
     return _address_token(mac, vid or 0, address), PacketOut(frame.ljust(64, b"\0"), encoded(output(port)))

@@ -1,6 +1,6 @@
 """The programs of a host that the tests cannot install, because they would change the machine.
 
-These are the network managers of the newest Debian release, and AppArmor with the profiles for this machine.
+These are the network managers of the newest Debian release, and dhcpcd and AppArmor for this machine.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import hashlib
 import shutil
 import subprocess
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from tests.support.installed.checkout import RELEASES, native_release
@@ -17,6 +18,7 @@ from tests.support.installed.roots import APT_INSTALL, cache_directory, prepare_
 
 NETWORK_MANAGERS = "network-managers"
 APPARMOR = "apparmor"
+DHCPCD = "dhcpcd"
 
 MANAGER_PACKAGES = "network-manager dbus systemd ifupdown dhcpcd-base isc-dhcp-client iproute2"
 
@@ -29,18 +31,28 @@ APPARMOR_PACKAGES = {
 
 def prepare_neighbours() -> None:
     _prepare(NETWORK_MANAGERS, _install_managers)
-    _prepare(APPARMOR, _unpack_apparmor)
+    _prepare(APPARMOR, partial(_unpack, APPARMOR))
+
+
+def prepare_dhcpcd() -> None:
+    _prepare(DHCPCD, partial(_unpack, DHCPCD))
 
 
 def prepared_neighbour(kind: str) -> Path:
     directory = _path(kind)
-    assert directory.exists(), f"{directory} is missing. Run: scripts/prepare-installed --neighbours"
+    option = "--dhcpcd" if kind == DHCPCD else "--neighbours"
+    assert directory.exists(), f"{directory} is missing. Run: scripts/prepare-installed {option}"
     return directory
 
 
+def _packages(kind: str) -> str:
+    if kind == APPARMOR:
+        return APPARMOR_PACKAGES[native_release()]
+    return "dhcpcd-base" if kind == DHCPCD else MANAGER_PACKAGES
+
+
 def _path(kind: str) -> Path:
-    packages = MANAGER_PACKAGES if kind == NETWORK_MANAGERS else APPARMOR_PACKAGES[native_release()]
-    key = hashlib.sha256(f"{max(RELEASES)} {packages}".encode()).hexdigest()
+    key = hashlib.sha256(f"{max(RELEASES)} {_packages(kind)}".encode()).hexdigest()
     return cache_directory() / f"{kind}-{key[:12]}"
 
 
@@ -70,13 +82,13 @@ def _install_managers(directory: Path) -> None:
     (directory / "root/etc/resolv.conf").write_text("")
 
 
-def _unpack_apparmor(directory: Path) -> None:
+def _unpack(kind: str, directory: Path) -> None:
     root = directory / "root"
     (root / "usr/sbin").mkdir(parents=True)
-    packages = APPARMOR_PACKAGES[native_release()].split()
+    packages = _packages(kind).split()
     download = ["apt-get", "-qq", "-o", "APT::Sandbox::User=root", "download", *packages]
     subprocess.run(download, cwd=directory, check=True)
     for package in directory.glob("*.deb"):
         subprocess.run(["dpkg-deb", "--extract", package, root], check=True)
-    for program in root.glob("sbin/*"):  # Debian 12 has the parser here, which is a link to /usr/sbin.
+    for program in root.glob("sbin/*"):  # Debian 12 has programs here, which is a link to /usr/sbin.
         program.rename(root / "usr/sbin" / program.name)

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from tests.support.installed.checkout import CHECKOUT, RELEASES, native_release
-from tests.support.installed.neighbours import prepare_neighbours
+from tests.support.installed.neighbours import prepare_dhcpcd, prepare_neighbours
 from tests.support.installed.network_manager import NETWORK_MANAGER_HOST
 from tests.support.installed.packages import prepare_package
 from tests.support.installed.previous_release import prepare_previous_package
@@ -19,7 +19,11 @@ def main() -> None:
     parser.add_argument("--upgrade", action="store_true", help="also build the previous release's package")
     parser.add_argument("--site", action="store_true", help="prepare all tests, for Debian 12 and 13")
     parser.add_argument("--neighbours", action="store_true", help="get only network managers and AppArmor")
+    parser.add_argument("--dhcpcd", action="store_true", help="get only dhcpcd")
     arguments = parser.parse_args()
+    if arguments.dhcpcd:
+        prepare_dhcpcd()
+        return
     if arguments.neighbours:
         prepare_neighbours()
         return

@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack
+from functools import partial
 from math import inf
 from pathlib import Path as FilePath
 from typing import Final, NamedTuple
@@ -16,6 +17,7 @@ from openflow_apps.lan.vlan_probe import notice, receiving_station, token_of
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, stored_layout
 from vswitchctl.features.lan.fault_location import find_missed_uplinks, find_own_faults
 from vswitchctl.features.lan.health_vlans import is_compiled, select_all_paths
+from vswitchctl.features.lan.next_hop_checks import NextHopChecks
 from vswitchctl.features.lan.peer_reach import REACH, SILENT_VLANS, Path, Reach, Survey, survey_paths
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.lan.seats import SEAT_INPUTS, Seat, SeatKey, is_unplugged, list_seats
@@ -37,6 +39,7 @@ from vswitchctl.pipeline.punt import Opcode, PacketIn
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS, Snapshot
 from vswitchctl.reconcile.workers import PassWorker
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.graph.splits import networks_with_detour
@@ -104,6 +107,7 @@ class PeerProber(PassWorker):
         super().__init__("probes of physical LANs", self._probe_if_due, loop)
         self._file = FindingFile(state_dir)
         self._results: dict[SeatKey, _Result] = {}
+        self._next_hops: dict[SeatKey, NextHopChecks] = {}
         self._notified = set[int]()
         """The probe stations of the uplinks that have received a notice since their last probes."""
         self._listener = ExitStack()
@@ -134,6 +138,7 @@ class PeerProber(PassWorker):
                 result = self._probe(subject, inputs, snapshot)
             results[subject.key] = result
         self._results = results
+        self._next_hops = only_keys(self._next_hops, results.keys())
         self._publish()
         due = min((result.retry_at for result in results.values()), default=inf)
         return None if due == inf else max(0.0, due - time.monotonic())
@@ -233,7 +238,9 @@ class PeerProber(PassWorker):
         hops = []
         for network in networks:
             hops += [(network, hop) for hop in outside_hop_addresses(subject.stored.topology, network)]
-        replies = probe_addresses(self._loop.openflow, ofports, subject.uplink, hops, _timeout(len(hops)))
+        timeout = _timeout(len(hops))
+        ask = partial(probe_addresses, self._loop.openflow, ofports, subject.uplink, timeout=timeout)
+        replies = self._next_hops.setdefault(subject.key, NextHopChecks()).check(hops, ask)
         working = {network for (network, _), has_replied in replies.items() if has_replied}
         return {network: network in working for network, _ in replies}
 

@@ -82,6 +82,8 @@ def probe_addresses(
     uplink: UplinkPlace,
     addresses: Collection[tuple[str, bytes]],
     timeout: float,
+    *,
+    as_probe: bool,
 ) -> dict[tuple[str, bytes], bool]:
     """Ask for each (network, IP address) through an uplink, and return whether it got a reply.
 
@@ -92,7 +94,7 @@ def probe_addresses(
     probes = {}
     for network, address in addresses:
         vid = uplink.node.trunk.get(network)
-        token, packet = address_request(ofports[uplink.port], vid, station, address)
+        token, packet = address_request(ofports[uplink.port], vid, station, address, as_probe=as_probe)
         address_by_token[token] = network, address
         probes[token] = _Probe(uplink.port.bridge, packet)
     replies = _send_probes(openflow, probes, timeout)
