@@ -11,6 +11,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from ipaddress import ip_interface
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +51,12 @@ def test_each_host_is_a_machine_of_its_own(lab: Lab) -> None:
         until(lambda host=host: lab.in_sync(host), f"{host} is in sync")  # type: ignore[misc]
     assert not [name for name in machine()["namespaces"] if name.startswith("red-")]
     assert not any(Path("/run/vswitchctl", name).exists() for name in ("daemon.pid", "intent.sock"))
+
+
+def test_the_pings_of_different_hosts_have_different_identifiers(lab: Lab) -> None:
+    """ping takes its process ID, which NAT on the userspace datapath cannot translate."""
+    pids = sorted(int(lab.run(host, "sh", "-c", "echo $$")) for host in HOSTS)
+    assert all(higher - lower > 1000 for lower, higher in pairwise(pids)), pids
 
 
 def test_exec_is_the_command_itself(lab: Lab) -> None:

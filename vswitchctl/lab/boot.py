@@ -1,4 +1,4 @@
-"""Run the init process (PID 1) of a lab host: `python -m vswitchctl.lab.boot DIRECTORY`.
+"""Run the init process (PID 1) of a lab host: `python -m vswitchctl.lab.boot DIRECTORY NUMBER`.
 
 The process creates the lab host's namespaces, and then only reaps child processes. Killing the init process
 acts like a power failure: all processes stop at once, and the kernel destroys the namespaces. Only DIRECTORY
@@ -14,6 +14,7 @@ import os
 import signal
 import socket
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +33,11 @@ OVERLAY_DIRECTORIES: Final = ("etc", "var")
 EMPTY_DIRECTORIES: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
 """These directories start empty, so a lab cannot see the real host's topologies, keys and settings."""
 
+LAST_PID: Final = Path("/proc/sys/kernel/ns_last_pid")
+_PID_STEP: Final = 2500
+_PID_LIMIT: Final = 32000
+"""This is just below the default of `pid_max` (see proc(5))."""
+
 
 def main() -> None:
     directory = Path(sys.argv[1])
@@ -45,6 +51,7 @@ def main() -> None:
     except OSError as error:
         print(error.strerror or error, file=sys.stderr)
         sys.exit(1)
+    _separate_pids(int(sys.argv[2]))
     null = os.open(os.devnull, os.O_RDWR)
     for stream in range(3):
         # Redirect the standard streams to /dev/null, because the caller waits for them to close.
@@ -86,6 +93,16 @@ def _set_up(directory: Path) -> None:
     # Create a symlink, so that tools such as ovs-vsctl(8) find the Open vSwitch sockets.
     Path("/run/openvswitch").symlink_to("vswitchctl/ovs")
     socket.sethostname(directory.name)
+
+
+def _separate_pids(number: int) -> None:
+    """Let each host count its process IDs from another value, as pid_namespaces(7) describes.
+
+    ping uses its process ID as the ICMP identifier, which NAT on the userspace datapath cannot translate.
+    Hosts that counted in step would therefore often drop each other's pings.
+    """
+    with suppress(OSError):  # Some kernels lack the file, and a container may not write it.
+        LAST_PID.write_text(str(1 + number * _PID_STEP % _PID_LIMIT))
 
 
 if __name__ == "__main__":

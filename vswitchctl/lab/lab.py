@@ -217,7 +217,7 @@ class Lab:
             if plan.libvirt:
                 extra_files = libvirt.files(host.name, host.management)
                 extra_files |= libvirt_certificates.files(self.directory, host.name, host.management)
-            self._start(machine, "".join(hosts_lines), extra_files)
+            self._start(machine, "".join(hosts_lines), extra_files, number=plan.hosts.index(host) + 1)
         else:
             _add_lines(machine.path("/etc/hosts"), hosts_lines)
         self._underlay(plan).connect(host, machine)
@@ -273,12 +273,16 @@ class Lab:
         return "\n".join(output)
 
     def _start(
-        self, machine: Machine, hosts_entries: str, extra_files: Mapping[str, str] | None = None
+        self,
+        machine: Machine,
+        hosts_entries: str,
+        extra_files: Mapping[str, str] | None = None,
+        number: int = 0,
     ) -> None:
         machine.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         localhost = f"127.0.0.1 localhost {machine.name}\n::1 localhost\n"
         base_files = {"etc/hosts": localhost + hosts_entries, "etc/hostname": f"{machine.name}\n"}
-        machine.start({**base_files, **(extra_files or {})})
+        machine.start({**base_files, **(extra_files or {})}, number)
 
     def view(self) -> LabView:
         """Return the current status of the lab, including its hosts and active faults."""

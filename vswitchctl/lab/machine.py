@@ -129,10 +129,11 @@ class Machine:
             f"lab host '{self.name}' is powered off", "to power the host on again, run: vswitchctl lab heal"
         )
 
-    def start(self, files: Mapping[str, str]) -> None:
+    def start(self, files: Mapping[str, str], number: int = 0) -> None:
         """Write `files` to the lab host's disk and start the host, unless it is already running.
 
-        `files` maps relative paths such as 'etc/hosts' to their content. Raises UserError.
+        `files` maps relative paths such as 'etc/hosts' to their content, and `number` is the host's position
+        in the lab. Raises UserError.
         """
         if self.pid is not None:
             return
@@ -145,7 +146,7 @@ class Machine:
             (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / path).write_text(text)
         (self.directory / LOCK_FILE).touch(0o600)
-        command = [sys.executable, "-Pm", "vswitchctl.lab.boot", str(self.directory)]
+        command = [sys.executable, "-Pm", "vswitchctl.lab.boot", str(self.directory), str(number)]
         result = subprocess.run(
             command,
             stdin=subprocess.DEVNULL,
