@@ -21,6 +21,7 @@ from tests.support.single_failures.traffic import connect_outside
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.features.lan.shared_routers import find_failover_orders
 from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, CONFIRM_TIME, HANDOVER_TIME, PROBATION_TIME
+from vswitchctl.reconcile.flap_damping import LONG_OUTAGE, MIN_FLAPS
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load
 
@@ -150,6 +151,27 @@ class TestOneRelease:
                 assert arrives and sentence.endswith("the reply comes back"), sentence
         finally:
             site.apply(yaml.safe_dump(site.document))
+
+
+def test_a_host_whose_tunnels_keep_failing_does_not_take_the_gateway_back(tmp_path: Path) -> None:
+    """Each return would cost all hosts the outside for some seconds at the next failure."""
+    with TemplateSite("overlay", tmp_path).running() as site:
+        site.connect_router()
+        cable = f"link{site.gateway[-1]}"
+        for _ in range(MIN_FLAPS):
+            site.wait_for_active(site.gateway)
+            with unplugged(site, cable):
+                site.wait_for_active(site.other)
+                time.sleep(LONG_OUTAGE)
+        known = site.changes(site.other)
+        wait_for_status(site, "is flapping")
+        wait_for_outside(site, *site.hosts)
+        time.sleep(PROBATION_TIME + HANDOVER_TIME)
+        with unplugged(site, cable):
+            deadline = time.monotonic() + DECISION_TIME
+            while time.monotonic() < deadline:
+                assert site.reaches_outside(site.witness)
+        assert site.changes(site.other) == known
 
 
 def test_one_of_two_hosts_keeps_nat_if_its_peer_cannot_report_the_same_loss(tmp_path: Path) -> None:

@@ -162,8 +162,8 @@ def test_a_failure_during_a_change_of_the_switches_is_not_a_flap(host):
         assert not host.after(1)
 
 
-def test_a_host_that_was_cut_off_for_long_has_not_flapped(host):
+def test_long_outages_of_the_last_tunnel_are_flaps(host):
     assert host.flap(UPLINK, 3, down=LONG_OUTAGE + 1) == {UPLINK}
     host.set_failed(BETWEEN_OTHERS)
-    host.flap(TO_3, 5, down=LONG_OUTAGE + 1)
-    assert ENDS[TO_3] not in [flapping.link.ends for flapping in host.verdicts.flapping]
+    host.flap(TO_3, 3, down=LONG_OUTAGE + 1)
+    assert ENDS[TO_3] in [flapping.link.ends for flapping in host.verdicts.flapping]
