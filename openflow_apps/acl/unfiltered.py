@@ -3,7 +3,7 @@
 The exempt protocols are ARP, neighbour and router discovery, MLD, IGMP and DHCP for clients. They are exempt
 only on the local link, or else any two systems could talk through them. The one exception is a DHCP server
 that the topology declares. Port security runs earlier, and drops the messages of unauthorised routers and
-DHCP servers.
+DHCP servers. `dhcp_servers.py` has the exemptions at a server's own port.
 """
 
 from __future__ import annotations

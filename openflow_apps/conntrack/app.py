@@ -5,10 +5,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import product
 
+from openflow_apps.acl.dhcp_servers import server_flows
 from openflow_apps.acl.directions import FROM, TO
 from openflow_apps.acl.unfiltered import UNFILTERED
 from openflow_apps.conntrack import recovered_connections
@@ -63,6 +64,20 @@ def _service_exemption_flows(owner: Owner) -> Iterator[Flow]:
 def _local_link_flows(link: LocalLink) -> Iterator[Flow]:
     for direction in (FROM, TO):
         yield from direction.unicast_dhcp(link)
+
+
+def _dhcp_server_flows(ofport: int, owner: Owner, link: LocalLink) -> Iterator[Flow]:
+    for direction in (FROM, TO):
+        yield from server_flows(direction, ofport, link.dhcp_peers, cookie(owner))
+
+
+def _dhcp_server_parts(ports: Iterable[SwitchPort], links: Iterable[LocalLink]) -> Iterator[Part]:
+    link_of = {link.tag: link for link in links if link.dhcp_peers}
+    for port in ports if link_of else ():
+        if port.acl is not None and port.acl.serves_dhcp:
+            for tag in link_of.keys() & {member.tag for member in port.memberships}:
+                inputs = port.ofport, port.acl.owner, link_of[tag]
+                yield Part(("dhcp server", port.ofport, tag), inputs, _dhcp_server_flows)
 
 
 _PORT_TEMPLATES = {
@@ -127,6 +142,7 @@ class Conntrack(BuiltFromParts):
             yield Part("services", (switch.owner,), _service_exemption_flows)
         for link in switch.local_links:
             yield Part(("local link", link.tag), (link,), _local_link_flows)
+        yield from _dhcp_server_parts(with_acls, switch.local_links)
         yield Parts(with_acls, _port_part)
         # The connections of these ports are transferred to this host in a live migration.
         for port in switch.carried:

@@ -51,6 +51,7 @@ GUEST, PICKY, BAD, GOOD = (
     host(f"ex-{name}", 1, n) for n, name in enumerate(("guest", "picky", "bad", "good"), 1)
 )
 STRANGER, SERVER = host("ex-stranger", 2, 1), host("ex-server", 2, 2)
+CLOSED_SERVER, RELAY = host("ex-closed", 1, 5), host("ex-relay", 2, 3)
 SETTINGS = {
     GUEST: "acls: closed",
     PICKY: "acls: picky",
@@ -58,6 +59,8 @@ SETTINGS = {
     GOOD: "",
     STRANGER: "port_security: false",
     SERVER: "dhcp_server: true",
+    CLOSED_SERVER: "dhcp_server: true, acls: closed",
+    RELAY: "dhcp_server: true, acls: closed",
 }
 _numbers = itertools.count(1)
 
@@ -138,6 +141,73 @@ def test_a_forged_neighbour_s_address_does_not_make_a_routed_packet_local() -> N
 def test_dhcp_with_a_declared_server_crosses_a_router() -> None:
     assert arriving(GUEST, SERVER, link_protocols(GUEST, SERVER, replies=False)) == {"DHCP", "DHCPv6"}
     assert arriving(SERVER, GUEST, link_protocols(SERVER, GUEST, replies=True)) == {"DHCP", "DHCPv6"}
+
+
+def datagrams(sender: Host, receiver: Host, *port_pairs: tuple[int, int], ip4=None, ip6=None):
+    """Build a datagram for each pair of ports, in the IP version whose DHCP has the larger one."""
+
+    def build(mark):
+        built = {}
+        for ports in port_pairs:
+            name = "{}>{}".format(*ports)
+            udp = frames.udp(*ports, mark(name))
+            if max(ports) > 500:
+                built[name] = frames.udp6(*macs(sender, receiver), *(ip6 or (sender.ip6, receiver.ip6)), udp)
+            else:
+                built[name] = frames.ipv4(
+                    *macs(sender, receiver), *(ip4 or (sender.ip, receiver.ip)), 17, udp
+                )
+        return built
+
+    return build
+
+
+REQUESTS = (68, 67), (546, 547)
+REPLIES = (67, 68), (547, 546)
+RELAYED = (67, 67), (547, 547)
+OTHERS = (69, 67), (68, 53), (67, 53), (548, 547), (546, 553), (547, 553)
+
+
+def test_a_closed_server_answers_clients_that_have_no_address() -> None:
+    asking = {"ip4": ("0.0.0.0", "255.255.255.255"), "ip6": ("fe80::ff:fe07:101", "ff02::1:2")}
+    requests = datagrams(GUEST, CLOSED_SERVER, *REQUESTS, **asking)
+    assert arriving(GUEST, CLOSED_SERVER, requests) == {"68>67", "546>547"}
+    answering = {
+        "ip4": (CLOSED_SERVER.ip, "255.255.255.255"),
+        "ip6": ("fe80::ff:fe07:105", "fe80::ff:fe07:101"),
+    }
+    replies = datagrams(CLOSED_SERVER, GUEST, *REPLIES, **answering)
+    assert arriving(CLOSED_SERVER, GUEST, replies) == {"67>68", "547>546"}
+
+
+@pytest.mark.parametrize("client", [GUEST, GOOD, STRANGER], ids=lambda client: client.namespace)
+def test_a_closed_server_renews_leases_and_opens_nothing_else(client: Host) -> None:
+    requests = datagrams(client, CLOSED_SERVER, *REQUESTS, *OTHERS)
+    assert arriving(client, CLOSED_SERVER, requests) == {"68>67", "546>547"}
+    replies = datagrams(CLOSED_SERVER, client, *REPLIES, *(pair[::-1] for pair in OTHERS))
+    assert arriving(CLOSED_SERVER, client, replies) == {"67>68", "547>546"}
+
+
+def test_a_closed_relay_and_a_closed_server_reach_each_other() -> None:
+    for sender, receiver in ((RELAY, CLOSED_SERVER), (CLOSED_SERVER, RELAY)):
+        assert arriving(sender, receiver, datagrams(sender, receiver, *RELAYED, *OTHERS)) == {
+            "67>67",
+            "547>547",
+        }
+
+
+def test_a_closed_server_hears_no_stranger_from_beyond_the_topology() -> None:
+    foreign = {"ip4": ("203.0.113.5", CLOSED_SERVER.ip), "ip6": ("2001:db8:99::5", CLOSED_SERVER.ip6)}
+    requests = datagrams(STRANGER, CLOSED_SERVER, *REQUESTS, *RELAYED, **foreign)
+    assert not arriving(STRANGER, CLOSED_SERVER, requests)
+
+
+def test_a_closed_guest_beside_a_server_receives_no_requests() -> None:
+    assert not arriving(CLOSED_SERVER, GUEST, datagrams(CLOSED_SERVER, GUEST, *REQUESTS, *RELAYED))
+
+
+def test_verify_agrees_with_the_exemptions(shared) -> None:
+    shared.cli("verify", "exempt")
 
 
 def test_mld_reaches_the_groups_of_the_link() -> None:

@@ -46,7 +46,9 @@ def _interface_acls(
         names = endpoint.interface.acls
         if names:
             if end in zones:
-                acls[end] = PortAcl(endpoint.owner, zones[end], numbers[names], coverage[numbers[names]])
+                number = numbers[names]
+                serves_dhcp = endpoint.interface.dhcp_server
+                acls[end] = PortAcl(endpoint.owner, zones[end], number, coverage[number], serves_dhcp)
             else:
                 without_zone.add(end)
     return acls, without_zone
