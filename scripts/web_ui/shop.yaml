@@ -9,6 +9,7 @@ networks:
     tenant: shop
     subnets: 10.1.0.0/24
     gateway: 10.1.0.1
+    range: 10.1.0.2-10.1.0.254
     dhcp: {resolvers: []}
     libvirt: true
     portgroups: {default: {acls: frontend}}
@@ -16,6 +17,7 @@ networks:
     tenant: shop
     subnets: 10.2.0.0/24
     gateway: 10.2.0.1
+    range: 10.2.0.2-10.2.0.254
     dhcp: {resolvers: []}
     libvirt: true
     portgroups: {default: {acls: postgres}}

@@ -7,6 +7,7 @@ networks:
   web:
     subnets: [10.1.0.0/24]
     gateway: 10.1.0.1
+    range: 10.1.0.2-10.1.0.254
     libvirt: true
     dhcp: {resolvers: [], lease_time: 2h}
     portgroups: {default: {acls: web}}

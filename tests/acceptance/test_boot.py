@@ -25,8 +25,9 @@ name: shop
 networks:
   web:
     subnets: [10.1.0.0/24]
+    range: 10.1.0.2-10.1.0.254
     libvirt: true
-    dhcp: {{resolvers: []}}
+    dhcp: {{address: 10.1.0.254, resolvers: []}}
     portgroups: {{default: {{acls: web}}}}
 nodes:
   br-a: {{kind: bridge}}

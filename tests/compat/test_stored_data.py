@@ -39,7 +39,10 @@ def test_every_stored_format_has_a_recorded_database() -> None:
 def test_released_topology_files_load(release: str) -> None:
     for file in sorted((COMPAT / release / "topologies").iterdir()):
         if not file.name.startswith("__"):
-            assert load(file, run_python=True).require(), file.name
+            document = load(file, run_python=True)
+            # The changelog has the upgrade step for automatic addresses on a physical LAN.
+            errors = [error for error in document.errors if "add 'range: " not in error.remedy]
+            assert not errors, file.name
 
 
 @contextlib.contextmanager

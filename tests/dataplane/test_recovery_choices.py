@@ -26,7 +26,7 @@ server = unclustered_server
 TOPOLOGY = """
 name: site
 hosts: [hv1, hv2, hv3]
-networks: {web: {subnets: 10.1.0.0/24, libvirt: true}}
+networks: {web: {subnets: 10.1.0.0/24, range: 10.1.0.2-10.1.0.254, libvirt: true}}
 nodes:
   rack: {kind: lan, hosts: all, interface: eno1, trunk: {web: 101}}
   vm1: {kind: vm, domain: vm1, bridge: br-hv3, interfaces: {"52:54:00:00:00:01": {network: web}}}

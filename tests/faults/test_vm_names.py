@@ -21,6 +21,7 @@ networks:
   web:
     tenant: shop
     subnets: [10.1.0.0/24]
+    range: 10.1.0.2-10.1.0.254
     gateway: 10.1.0.1
     libvirt: true
     dhcp: {resolvers: []}

@@ -5,7 +5,7 @@ hosts:
   hv2: {address: 192.0.2.2/24, underlay: eth1}
   hv3: {address: 192.0.2.3/24, underlay: eth1}
 networks:
-  web: {subnets: [10.1.0.0/24], gateway: 10.1.0.1, libvirt: true, dhcp: {resolvers: []}}
+  web: {subnets: [10.1.0.0/24], gateway: 10.1.0.1, range: 10.1.0.2-10.1.0.254, libvirt: true, dhcp: {resolvers: []}}
   back: {subnets: [10.2.0.0/24], gateway: 10.2.0.1}
   wan: {subnets: [198.51.100.0/24], gateway: 198.51.100.2}
 routers:

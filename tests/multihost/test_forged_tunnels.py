@@ -107,7 +107,12 @@ def test_the_underlay_may_pass_through_a_network_of_its_host(
     document["hosts"]["hv1"]["underlay"] = "out1"
     document["networks"]["site"] = {"tenant": "red"}
     for name, device in (("nic", "eth1"), ("own", "out0")):
-        document["nodes"][name] = {"kind": "uplink", "interface": device, "network": "site"}
+        document["nodes"][name] = {
+            "kind": "uplink",
+            "interface": device,
+            "network": "site",
+            "lan": "separate",
+        }
         document["links"].append({"ends": ["br-1", name]})
     apply(hosts, written(tmp_path, document))
     inside("ping", "-c1", "-W30", "10.1.0.1", namespace="web2")

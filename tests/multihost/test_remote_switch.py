@@ -254,8 +254,8 @@ def test_a_switch_without_a_database_for_us_gets_flows_if_it_takes_them(home: Ho
     document = topology(None) | {
         "nodes": {
             "tor2": {"kind": "bridge", "host": "hv1", "openflow": f"ssl:{AWAY}:6654"},
-            "port7": {"kind": "uplink", "interface": "eth7", "network": "lan"},
-            "port8": {"kind": "uplink", "interface": "eth8", "network": "lan"},
+            "port7": {"kind": "uplink", "interface": "eth7", "network": "lan", "lan": "separate"},
+            "port8": {"kind": "uplink", "interface": "eth8", "network": "lan", "lan": "separate"},
         },
         "links": [{"ends": ["port7", "tor2"]}, {"ends": ["port8", "tor2"]}],
     }

@@ -19,7 +19,7 @@ SITE = """
 name: site
 hosts: [hv1, hv2]
 networks:
-  web: {subnets: 10.1.0.0/24, libvirt: true}
+  web: {subnets: 10.1.0.0/24, range: 10.1.0.2-10.1.0.254, libvirt: true}
 nodes:
   rack: {kind: lan, interface: eno2, trunk: {web: 101}, hosts: all}
 """

@@ -23,8 +23,8 @@ TWICE = {
     "nodes": {
         "tw-a": {"kind": "bridge"},
         "tw-b": {"kind": "bridge"},
-        "tw-near": {"kind": "uplink", "interface": "twnear0", "network": "lan"},
-        "tw-far": {"kind": "uplink", "interface": "twfar0", "network": "lan"},
+        "tw-near": {"kind": "uplink", "interface": "twnear0", "network": "lan", "lan": "separate"},
+        "tw-far": {"kind": "uplink", "interface": "twfar0", "network": "lan", "lan": "separate"},
         "tw-one": {
             "kind": "namespace",
             "tenant": "red",

@@ -30,8 +30,8 @@ nodes:
   up-a: {kind: bridge}
   up-b: {kind: bridge}
   up-c: {kind: bridge}
-  wan: {kind: uplink, interface: wan0, network: office}
-  trunk: {kind: uplink, interface: trunk0, trunk: {office: 100, lab: 200}}
+  wan: {kind: uplink, interface: wan0, network: office, lan: separate}
+  trunk: {kind: uplink, interface: trunk0, trunk: {office: 100, lab: 200}, lan: separate}
   desk: {kind: namespace, tenant: red, interfaces: {eth0: {network: office, ip: 10.9.0.1/24}}}
   bench: {kind: namespace, tenant: blue, interfaces: {eth0: {network: lab, ip: 10.9.0.1/24}}}
 links:

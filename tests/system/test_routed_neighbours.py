@@ -38,6 +38,7 @@ networks:
   office:
     tenant: red
     subnets: [10.2.0.0/16, "fd00:2::/64"]
+    range: 10.2.0.2-10.2.0.254
     gateway: [10.2.0.1, "fd00:2::1"]
     addresses: {absent: 10.2.0.40}
     libvirt: true

@@ -12,6 +12,7 @@ name: site
 networks:
   web:
     subnets: [10.1.0.0/24, "fd00:1::/64"]
+    range: 10.1.0.2-10.1.0.254
     libvirt: true
     addresses: {blue: [10.1.0.21, "fd00:1::21"], green: [10.1.0.22, "fd00:1::22"]}
     portgroups: {default: {acls: open}}

@@ -12,7 +12,8 @@ HOP = "52:54:00:99:99:99"
 RED = """
 name: red
 tenants: {red: {}}
-networks: {red: {tenant: red, subnets: [10.2.0.0/24], gateway: 10.2.0.1, libvirt: true}}
+networks:
+  red: {tenant: red, subnets: [10.2.0.0/24], range: 10.2.0.2-10.2.0.254, gateway: 10.2.0.1, libvirt: true}
 routers: {r: {tenant: red, networks: [red], routes: []}}
 nodes: {br-red: {kind: bridge}, up0: {kind: uplink, interface: up0, network: red}}
 links: [{ends: [up0, br-red]}]

@@ -82,7 +82,10 @@ def test_a_vm_reaches_the_outside_after_init(
     )
 
     file = host.directory / "topology.yaml"
-    output = stack.cli("init", str(file), *(["--interface", uplink] if uplink and setup != "free" else []))
+    options = ["--outside-address", "10.1.0.250"] if uplink else []
+    if uplink and setup != "free":
+        options += ["--interface", uplink]
+    output = stack.cli("init", str(file), *options)
     assert ("datapath: netdev}" in file.read_text()) == (setup in ("leased", "bridge") and bool(uplink))
     assert ("through_host: true" in file.read_text()) == (not uplink)
     for command in re.findall(r"^  vswitchctl ((?:apply|confirm) .*)", output, re.MULTILINE):

@@ -17,6 +17,7 @@ from vswitchctl.diagnostics.capture.service import CaptureService
 from vswitchctl.diagnostics.doctor.bundle.report import read_report
 from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
 from vswitchctl.diagnostics.doctor.findings import Doctor
+from vswitchctl.diagnostics.flows.learned_addresses import read_neighbours
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
 from vswitchctl.diagnostics.health.assemble import create_health_checks
@@ -106,7 +107,12 @@ class Host:
         self.store = store
         self.flows = FlowService(local_store, loop)
         self.planner = Planner(
-            partial(read_including, store), loop, apps, store.basis, SwitchAccess(self.flows.names, appctl)
+            partial(read_including, store),
+            loop,
+            apps,
+            store.basis,
+            SwitchAccess(self.flows.names, appctl),
+            partial(read_neighbours, loop),
         )
         self.acl_log = acl_log
         self.report = lambda: read_report(settings())

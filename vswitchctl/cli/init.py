@@ -106,8 +106,8 @@ def init(
             "--outside-address",
             metavar="ADDRESS/PREFIX",
             help=(
-                "A free address in the outside network, to be used for NAT. Default: init guesses a free "
-                "address, but not in a public subnet."
+                "A free address in the outside network, to be used for NAT. Without it, the template "
+                "'nat' uses the host's own address, and the other templates get an example."
             ),
         ),
     ] = None,

@@ -24,12 +24,6 @@ MIN_ROUTE_PREFIX: Final = 8
 A very broad route, such as a VPN's 0.0.0.0/1, is effectively a default route.
 """
 
-TOP_ADDRESSES: Final = 5
-"""When `init` guesses a free IP address, it skips this many addresses at the end of the subnet.
-
-Routers often use the last addresses of a subnet.
-"""
-
 
 @dataclass(frozen=True, slots=True)
 class Outside:
@@ -38,45 +32,29 @@ class Outside:
     address: IPv4Interface
     next_hop: IPv4Address
     subnet_check: str = ""
-    address_check: str = ""
     next_hop_check: str = ""
 
 
-def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outside | None:
-    """Choose the virtual router's address and next hop in the external network.
+def choose_outside(request: Request, host: HostNetwork) -> Outside | None:
+    """Return the virtual router's address and next hop in the external network.
 
-    The subnet comes from the command-line options, or else from the host's device `lan_device`. Return None
-    if no address can be proposed. Raise UserError if the options are inconsistent.
+    Return None unless the user has given the address, because only the user knows which ones are free. Raise
+    UserError if the options are inconsistent.
     """
-    subnet = _requested_subnet(request, host) or _subnet_of(lan_device, host)
-    if subnet is None:
+    address = request.outside_address
+    if address is None:
         return None
+    subnet = _requested_subnet(address, request.outside_prefix, host)
     next_hop = request.next_hop or _known_next_hop(subnet, host)
     next_hop_check = ""
     if next_hop is None:
-        next_hop = next(address for address in subnet.hosts() if address != request.outside_address)
+        next_hop = next(candidate for candidate in subnet.hosts() if candidate != address)
         next_hop_check = (
             f"The next hop {next_hop} is a guess. Check that this address is the router of the subnet "
             f"{subnet}."
         )
-    address = request.outside_address
-    address_check = ""
-    if address is None:
-        address = _guess_address(subnet, next_hop, host)
-        if address is None:
-            return None
-        address_check = (
-            f"The address {address} is a guess, and another system may be using it. Before you apply the "
-            f"file, check that the address is free and that no DHCP server of the subnet {subnet} assigns "
-            "it."
-        )
     _check_addresses(subnet, address, next_hop, host)
-    return Outside(
-        IPv4Interface((address, subnet.prefixlen)),
-        next_hop,
-        address_check=address_check,
-        next_hop_check=next_hop_check,
-    )
+    return Outside(IPv4Interface((address, subnet.prefixlen)), next_hop, next_hop_check=next_hop_check)
 
 
 def example_outside(host: HostNetwork) -> Outside:
@@ -131,13 +109,10 @@ def _host_subnets(host: HostNetwork) -> list[IPv4Network]:
     return [*(address.network for address in host.addresses), *routed]
 
 
-def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None:
-    """Return the outside subnet that the command-line options imply, or None if they give no address."""
-    if request.outside_address is not None and request.outside_prefix is not None:
-        return IPv4Interface((request.outside_address, request.outside_prefix)).network
-    address = request.outside_address or request.next_hop
-    if address is None:
-        return None
+def _requested_subnet(address: IPv4Address, prefix: int | None, host: HostNetwork) -> IPv4Network:
+    """Return the subnet of the router's outside address."""
+    if prefix is not None:
+        return IPv4Interface((address, prefix)).network
     host_subnets = (host_address.network for host_address in host.addresses)
     subnet = next((candidate for candidate in host_subnets if address in candidate), None)
     if subnet is None or subnet.prefixlen == 32:
@@ -149,18 +124,6 @@ def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None
             "give the router's address with its prefix length, like --outside-address 192.0.2.10/24",
         )
     return subnet
-
-
-def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
-    """Return an IPv4 subnet of a network device. Prefer a subnet that has a default gateway."""
-    interface = host.interface(device)
-    subnets = [address.network for address in interface.addresses] if interface is not None else []
-    # A /31 or a /32 has no free address for the router.
-    usable = [subnet for subnet in subnets if subnet.prefixlen < 31]
-    for subnet in usable:
-        if _default_gateway_in(subnet, host) is not None:
-            return subnet
-    return usable[0] if usable else None
 
 
 def _default_gateway_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
@@ -184,23 +147,6 @@ def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | Non
             for address in interface.addresses:
                 if address.ip in subnet:
                     return address.ip
-    return None
-
-
-def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork) -> IPv4Address | None:
-    """Guess a free IP address for the virtual router, near the end of the subnet.
-
-    Return None if the subnet is public or seems to be full.
-    """
-    is_public = not any(subnet.subnet_of(block) for block in (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))
-    if is_public:
-        return None
-    used = {next_hop, *host.neighbours, *(address.ip for address in host.addresses)}
-    used.update(route.next_hop for route in host.routes if route.next_hop is not None)
-    highest = subnet.num_addresses - 1 - TOP_ADDRESSES
-    for number in range(highest, 0, -1):
-        if subnet[number] not in used:
-            return subnet[number]
     return None
 
 

@@ -27,6 +27,11 @@ PLACEHOLDER_UPLINK: Final = UplinkChoice(
 
 VLANS_CHECK: Final = "The VLAN IDs are examples. Use the VLANs that your switch carries on the trunk."
 
+RANGES_CHECK: Final = (
+    "The subnets of the VMs are examples. No other machine in their VLANs may use the gateway's address or "
+    "one in the range."
+)
+
 NO_DEFAULT_ROUTE: Final = (
     "This host has no IPv4 default route. The VMs will reach the outside as soon as it has one."
 )
@@ -64,9 +69,9 @@ class Proposal:
         checks = [self.hosts.check, self.encryption.check, self.no_uplink_check]
         if self.uplink is not None and self.outside is not None:
             outside = self.outside
-            checks += [self.uplink.check, outside.subnet_check, outside.address_check, outside.next_hop_check]
+            checks += [self.uplink.check, outside.subnet_check, outside.next_hop_check]
         if self.request.template is Template.TRUNK:
-            checks.append(VLANS_CHECK)
+            checks += [VLANS_CHECK, RANGES_CHECK]
         return list(filter(None, checks))
 
 
@@ -82,14 +87,13 @@ class _WayOut:
 
 def _choose_way_out(request: Request, host: HostNetwork) -> _WayOut:
     """Choose between the host's own address, an uplink and no connection to the outside."""
+    wants_uplink = bool(request.interface or request.outside_address or request.next_hop)
+    if request.template is Template.NAT and not wants_uplink:
+        return _WayOut(through_host=True, no_uplink_check="" if host.default_routes else NO_DEFAULT_ROUTE)
     uplink = choose_uplink(request, host)
     if uplink is None and request.template is Template.TRUNK:
         uplink = PLACEHOLDER_UPLINK
-    outside = None if uplink is None else _propose_outside(request, host, uplink)
-    wants_uplink = bool(request.interface or request.outside_address or request.next_hop)
-    has_spare_nic = uplink is not None and not uplink.shared and outside is not None
-    if request.template is Template.NAT and not wants_uplink and not has_spare_nic:
-        return _WayOut(through_host=True, no_uplink_check="" if host.default_routes else NO_DEFAULT_ROUTE)
+    outside = None if uplink is None else _propose_outside(request, host)
     if outside is not None:
         return _WayOut(uplink=uplink, outside=outside)
     reason = _why_no_uplink(request, host, uplink)
@@ -146,35 +150,17 @@ def propose(
     )
 
 
-def _propose_outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
-    """Take the outside addresses from the options, the uplink's LAN, the default route or an example."""
-    if request.outside_address is not None or request.next_hop is not None:
-        # The options determine the subnet, so no device is needed.
-        return choose_outside(request, host, lan_device="")
-    # The subnets on a VLAN trunk cannot be detected, so give the router an example address.
-    if request.template is Template.TRUNK:
+def _propose_outside(request: Request, host: HostNetwork) -> Outside | None:
+    """Take the outside addresses from the options, or else from an example if the file is a draft anyway."""
+    is_draft = request.template is not Template.NAT
+    if is_draft and request.outside_address is None and request.next_hop is None:
         return example_outside(host)
-    if uplink.lan_device:
-        return choose_outside(request, host, uplink.lan_device)
-    if host.default_routes:
-        route = host.default_routes[0]
-        outside = choose_outside(request, host, route.device)
-        if outside is not None:
-            check = (
-                f"This file uses the subnet {outside.address.network} and the next hop {outside.next_hop}. "
-                f"Both values come from the configuration of the host's device {route.device}. Change both "
-                f"values if the uplink {uplink.device} is not in the same LAN as that device."
-            )
-            return replace(outside, subnet_check=check)
-    return example_outside(host)
+    return choose_outside(request, host)
 
 
 def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | None) -> str:
     if uplink is not None:
-        return (
-            "'vswitchctl init' cannot propose a private IPv4 address for the router in the subnet of "
-            f"device {uplink.device}"
-        )
+        return f"only you know which address is free for the router in the LAN of device {uplink.device}"
     reason = "this host has no free NIC with a carrier"
     if request.template is Template.OVERLAY:
         return reason

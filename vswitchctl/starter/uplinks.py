@@ -37,8 +37,6 @@ class UplinkChoice:
     Unlike the kernel datapath, the userspace datapath lets the host keep using its IP addresses on the uplink
     NIC.
     """
-    lan_device: str = ""
-    """The name of the host's device that has an IP address on the same LAN as the uplink, if known."""
     check: str = ""
     """A note that asks the user to check something about the uplink, such as a missing carrier."""
 
@@ -174,7 +172,7 @@ def _dedicated_choice(interface: HostInterface, host: HostNetwork, *, proposed: 
         )
     if interface.state is not LinkState.UP:
         checks.append(f"The device {name} is down or has no carrier.")
-    return UplinkChoice(name, lan_device=bridge, check=" ".join(checks))
+    return UplinkChoice(name, check=" ".join(checks))
 
 
 def _shared_choice(interface: HostInterface, template: Template) -> UplinkChoice:
@@ -199,4 +197,4 @@ def _shared_choice(interface: HostInterface, template: Template) -> UplinkChoice
             check += (
                 f" Move the DHCP client to the device {host_port(name)}, or the host will lose its address."
             )
-    return UplinkChoice(name, shared=True, userspace=userspace, lan_device=name, check=check)
+    return UplinkChoice(name, shared=True, userspace=userspace, check=check)

@@ -15,7 +15,8 @@ from vswitchctl.topology.schema import json_schema_text
 LEFT_OUT = {
     "It does not affect the network.": "*.description Network.range Network.reserved *.standalone",
     "It needs several hosts or a remote switch, which the soak test and tests/multihost have.": """
-        Topology.hosts Host.* *.host Overlay.* Lan.* *.lan Link.port Network.vni Network.local_mtu *.movable
+        Topology.hosts Host.* *.host Overlay.* Lan.* LinuxBridge.lan Link.port Network.vni Network.local_mtu
+        *.movable
         Bridge.ovsdb Bridge.openflow Bridge.address Bridge.unprotected""",
     "It needs a VM. The test of the assertions' verdicts covers VMs that may join.": """
         Vm.* PortGroup.* Network.libvirt Network.portgroups Network.external_dhcp Peer.portgroup

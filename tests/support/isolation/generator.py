@@ -201,8 +201,16 @@ class Generator:
 
     def add_uplink(self, station: Station, **options: Any) -> None:
         station.host_device = device = f"up-{station.namespace}"
-        self.document["nodes"][device] = {"kind": "uplink", "interface": device, **options}
-        self.link(device, station.bridge)
+        self.declare_uplink(device, station.bridge, interface=device, **options)
+
+    def declare_uplink(self, name: str, bridge: str, **options: Any) -> None:
+        """Connect a LAN of its own, on which a DHCP service without a router needs its address."""
+        self.document["nodes"][name] = {"kind": "uplink", "lan": "separate", **options}
+        self.link(name, bridge)
+        for carried in options.get("trunk") or [options["network"]]:
+            network = self.document["networks"][carried]
+            if "dhcp" in network and "gateway" not in network:
+                network["dhcp"]["address"] = str(ip_network(network["subnets"][0])[-2])
 
     def add_trunk(self) -> None:
         bridge = self.choose_bridge()
@@ -216,9 +224,7 @@ class Generator:
     def add_host_membership(self) -> None:
         bridge, network = self.choose_bridge(), self.random.choice(self.example.networks)
         membership = self.example.host_membership = HostMembership(self.bridge_hosts[bridge], network)
-        uplink = {"kind": "uplink", "interface": membership.uplink_device, "network": network.name}
-        self.document["nodes"]["host"] = uplink
-        self.link("host", bridge)
+        self.declare_uplink("host", bridge, interface=membership.uplink_device, network=network.name)
 
     def add_nat(self) -> None:
         routers = [router for router in self.example.routers if self.chance(0.7)]

@@ -205,7 +205,9 @@ def test_a_port_group_that_loses_its_acl_is_warned_about_but_a_changed_rule_is_n
 
 def test_a_rule_for_addresses_that_only_a_later_vm_can_have_is_a_change():
     text = replaced(
-        SITE, ("192.168.7.0/24}", "192.168.7.0/24, libvirt: true}"), ("445}", "445, from: 10.9.0.0/16}")
+        SITE,
+        ("192.168.7.0/24}", "192.168.7.0/24, libvirt: true, range: 192.168.7.1-192.168.7.254}"),
+        ("445}", "445, from: 10.9.0.0/16}"),
     )
     later = "gained tcp 445: a VM in port group lan/default (192.168.7.64/26) → nas:eth0"
     assert later in traffic(text, ("10.9.0.0/16", "192.168.7.64/26"))

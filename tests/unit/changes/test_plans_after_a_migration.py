@@ -17,7 +17,7 @@ SITE = """\
 name: site
 hosts: [HOSTS]
 networks:
-  web: {subnets: 10.1.0.0/24, libvirt: true}
+  web: {subnets: 10.1.0.0/24, range: 10.1.0.2-10.1.0.254, libvirt: true}
 nodes:
   rack: {kind: lan, interface: eno1, trunk: {web: 101}, hosts: all}
 """

@@ -102,7 +102,10 @@ WAYS_ROUND = {
         "me:web0 reaches db1:eth0",
     ),
     "a system on the LAN": (
-        [with_node("lan: {kind: uplink, bridge: br0, interface: eno1, network: web}")],
+        [
+            with_node("lan: {kind: uplink, bridge: br0, interface: eno1, network: web}"),
+            ("gateway: 10.1.0.1", "gateway: 10.1.0.1, range: 10.1.0.2-10.1.0.254"),
+        ],
         "a system behind lan reaches db1:eth0 with TCP from 10.3.0.1",
     ),
     "a floating IP": (

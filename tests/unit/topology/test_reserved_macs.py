@@ -31,8 +31,10 @@ name: site
 hosts: {hv1: {address: 192.0.2.1}}
 tenants: {red: {}}
 networks:
-  web: {tenant: red, vlan: 10, subnets: [10.1.0.0/24], gateway: 10.1.0.1, dhcp: true, libvirt: true}
-  wan: {tenant: red, subnets: [198.51.100.0/24], gateway: 198.51.100.2, libvirt: true}
+  web: {tenant: red, vlan: 10, subnets: [10.1.0.0/24], gateway: 10.1.0.1, dhcp: true, libvirt: true,
+        range: 10.1.0.2-10.1.0.254}
+  wan: {tenant: red, subnets: [198.51.100.0/24], gateway: 198.51.100.2, libvirt: true,
+        range: 198.51.100.3-198.51.100.254}
   edge: {tenant: red, libvirt: true, portgroups: {firewall: {trunk: all}}}
 routers:
   r:

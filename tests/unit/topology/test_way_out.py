@@ -10,8 +10,8 @@ from vswitchctl.topology.queries.dns_names import network_resolvers
 SITE = """
 name: site
 networks:
-  inner: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, dhcp: true}
-  outer: {subnets: 10.2.0.0/24, gateway: 10.2.0.1, dhcp: true}
+  inner: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, dhcp: {address: 10.1.0.2}}
+  outer: {subnets: 10.2.0.0/24, gateway: 10.2.0.1, dhcp: {address: 10.2.0.2}}
 nodes:
   br0: {kind: bridge}
 """
@@ -47,7 +47,7 @@ def test_the_networks_that_forward_by_default(addition: str, expected: set[str])
 
 
 def test_a_firewall_is_a_way_out_if_it_is_the_default_router() -> None:
-    text = SITE.replace("gateway: 10.1.0.1, dhcp: true", "dhcp: {gateway: 10.1.0.9}")
+    text = SITE.replace("gateway: 10.1.0.1, dhcp: {address: 10.1.0.2}", "dhcp: {gateway: 10.1.0.9}")
     text = text.replace("gateway: 10.2.0.1, ", "")
     topology = load_yaml(text + UPLINK + node("namespace", "10.1.0.9"), "site.yaml").require()
     assert network_resolvers(topology)["inner"] == ("host",)

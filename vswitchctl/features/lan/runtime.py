@@ -17,6 +17,7 @@ from vswitchctl.features.lan.saved_elections import ElectionFile
 from vswitchctl.features.lan.saved_findings import FindingFile
 from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
 from vswitchctl.features.lan.successor_check import SuccessorCheck
+from vswitchctl.features.lan.unplugged_uplinks import UnpluggedUplinks
 from vswitchctl.model.state.gateways import LISTEN_FIRST
 from vswitchctl.reconcile.announcer import AnnouncementSource
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
@@ -29,6 +30,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
     yield StoppedStandbys(context.loop, partial(may_take_over, context.peers))
     yield SuccessorCheck(context.loop, context.peers)
     yield RoleChanges(context.loop, context.record_event)
+    yield UnpluggedUplinks(context.loop)
 
 
 def create_announcement_sources(context: RuntimeContext) -> Iterator[AnnouncementSource[Any]]:

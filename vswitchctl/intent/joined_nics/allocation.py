@@ -23,6 +23,7 @@ from vswitchctl.intent.joined_nics.notes import (
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
+from vswitchctl.model.state.neighbours import LearnedNeighbour
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.reservations import JoinedAddresses, usable_reservations
@@ -130,6 +131,7 @@ class JoinedNicRowBuilder:
         self._reservations: list[Reservation] = []
         self.leases: Mapping[str, str] = {}
         """The addresses that libvirt has leased in the adopted networks, by MAC address."""
+        self.neighbours: Collection[LearnedNeighbour] = ()
 
     # Only a new or changed NIC needs the following indexes.
 
@@ -322,6 +324,10 @@ class JoinedNicRowBuilder:
         macs = {nic.mac for nic in self._nics}
         return [address for mac, address in self.leases.items() if mac not in macs]
 
+    def _learned_from_others(self, name: str) -> list[str]:
+        macs = {nic.mac for nic in self._nics}
+        return [one.address for one in self.neighbours if one.network == name and one.mac not in macs]
+
     def _address_pool(self, name: str) -> JoinedAddresses:
         if name not in self._address_pools:
             pool = JoinedAddresses(self._topology, name)
@@ -334,4 +340,6 @@ class JoinedNicRowBuilder:
                 if network == name:
                     pool.hold(_lock_holder(domain), locked)
             pool.reserve(self._reservations)
+            # The first holder counts, so a NIC keeps an address that a neighbour has claimed too.
+            pool.hold("neighbour", self._learned_from_others(name))
         return self._address_pools[name]

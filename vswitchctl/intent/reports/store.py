@@ -41,6 +41,7 @@ from vswitchctl.model.identifiers import split_link_number
 from vswitchctl.model.state.hosts import Report, StoredHost, TunnelReport
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
+from vswitchctl.model.state.neighbours import LearnedNeighbour
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.migrations import Departure, MigrationView
 
@@ -160,17 +161,20 @@ class ReportStore(IntentClient):
         known: Collection[JoinedNic] = (),
         running: Collection[str] = (),
         leases: Collection[tuple[str, str]] = (),
+        neighbours: Collection[LearnedNeighbour] = (),
     ) -> None:
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
         - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
         - `leases` has the MAC and IP addresses of another DHCP server, which stay with their holders.
+        - `neighbours` has the addresses that the routers have learned, which no other NIC gets.
 
         Raises Unreachable and ApplyError.
         """
         command = JoinedNicsCommand(self._replica, self.host, nics, known, running)
         command.leases = frozenset(leases)
+        command.neighbours = frozenset(neighbours)
         # The quota applies only to hosts that reach the database over TLS.
         command.has_quota = self._connection.remote.startswith("ssl:")
         with self._reading():

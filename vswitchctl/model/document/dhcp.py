@@ -190,8 +190,8 @@ class Dhcp(ClientDhcp):
         schema=patterns.ADDRESS,
         description=(
             "The IPv4 address of the DHCP and DNS service. Use this key if the topology has no router "
-            "for the network. Default: the highest usable address of the subnet that is not a gateway "
-            "address."
+            "for the network. It is then required on a physical LAN. Default: the highest usable address "
+            "of the subnet that is not a gateway address."
         ),
     )
     gateway: Ipv4 | None = key(

@@ -42,6 +42,7 @@ def move_uplink(draft: Draft) -> None:
 def toggle_trunk_uplink(draft: Draft) -> None:
     trunk = {draft.choose_routed_network(): 100}
     uplink = {"kind": "uplink", "bridge": draft.choose_bridge(), "interface": "to-trunk", "trunk": trunk}
+    uplink["lan"] = "separate"
     toggle(draft.document["nodes"], "up-trunk", uplink)
 
 

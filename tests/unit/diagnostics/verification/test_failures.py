@@ -38,7 +38,7 @@ SITE = """
 name: site
 hosts: {hv1: {address: 192.0.2.1/24, underlay: eth1}, hv2: {address: 192.0.2.2/24, underlay: eth1}}
 networks:
-  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, libvirt: true}
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, range: 10.1.0.2-10.1.0.254, libvirt: true}
   wan: {subnets: 198.51.100.0/24, gateway: 198.51.100.2}
 routers:
   edge: {networks: [web], outside: wan, nat: 198.51.100.10, routes: [{to: default, via: 198.51.100.1}]}
@@ -153,6 +153,7 @@ def test_an_endpoint_loses_only_the_lans_to_which_it_has_a_way() -> None:
     assert lost_lans(routed) == {"outside", "web", "db"}
     apart = routed.partition("\nexpect:")[0].replace("[web, db]", "[web]")
     apart = apart.replace("    gateway: 10.2.0.1\n", "")
+    apart = apart.replace("10.2.0.254\n    dhcp: true", "10.2.0.253\n    dhcp: {address: 10.2.0.254}")
     assert lost_lans(apart) == {"outside", "web"}
 
 
@@ -167,7 +168,7 @@ def test_an_uplink_that_hears_no_heartbeats_is_no_standby() -> None:
 name: site
 hosts: {hv1: {}, hv2: {}, hv3: {}}
 networks:
-  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, libvirt: true}
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, range: 10.1.0.2-10.1.0.254, libvirt: true}
   wan: {subnets: 198.51.100.0/24, gateway: 198.51.100.2}
 routers:
   edge: {networks: [web], outside: wan, nat: 198.51.100.10, routes: [{to: default, via: 198.51.100.1}]}

@@ -40,7 +40,8 @@ def test_each_blocked_target_is_named(rules: list[str], warnings: int) -> None:
 
 @pytest.mark.parametrize("peer", ["network: wan", "portgroup: wan/default", "interface: wan/vm2"])
 def test_a_future_vm_of_the_outside_network_is_a_client(peer: str) -> None:
-    wan = "wan: {subnets: 192.0.2.0/24, gateway: 192.0.2.1, libvirt: true, portgroups: {default: {}}}"
+    for_vms = "libvirt: true, range: 192.0.2.100-192.0.2.199, portgroups: {default: {}}"
+    wan = f"wan: {{subnets: 192.0.2.0/24, gateway: 192.0.2.1, {for_vms}}}"
     text = TOPOLOGY.replace("networks: {", f"networks: {{{wan}, ")
     text = text.replace(
         "through_host: true", "outside: wan, nat: 192.0.2.2, routes: [{to: default, via: 192.0.2.9}]"

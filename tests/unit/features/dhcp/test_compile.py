@@ -109,7 +109,8 @@ name: site
 tenants: {red: {}}
 networks:
   web: {tenant: red, subnets: [10.1.0.0/24, 10.2.0.0/24], gateway: [10.1.0.1, 10.2.0.1], dhcp: true}
-  wan: {tenant: red, subnets: 192.0.2.0/24, gateway: 192.0.2.254, dhcp: {gateway: 192.0.2.1}}
+  wan: {tenant: red, subnets: 192.0.2.0/24, gateway: 192.0.2.254,
+        dhcp: {gateway: 192.0.2.1, address: 192.0.2.249}}
 routers:
   edge:
     {tenant: red, networks: web, outside: wan, nat: 192.0.2.250-253, routes: {to: default, via: 192.0.2.1}}

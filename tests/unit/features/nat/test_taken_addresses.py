@@ -14,7 +14,7 @@ name: site
 networks:
   private: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
   lan: {subnets: [10.2.0.0/24, "fd00:2::/64"], gateway: [10.2.0.1, "fd00:2::1"]}
-  unrouted: {subnets: 10.3.0.0/24, dhcp: true}
+  unrouted: {subnets: 10.3.0.0/24, dhcp: {address: 10.3.0.254}}
   wan: {subnets: 198.51.100.0/24, gateway: 198.51.100.2}
 routers:
   edge:
