@@ -51,10 +51,18 @@ def test_nothing_may_depend_on_an_address_that_the_file_lacks(old: str, new: str
     assert message in error.message
 
 
-@pytest.mark.parametrize(("value", "status"), [("true", "broken"), ("false", "holds")])
-def test_assertions_assume_that_such_a_vm_forges_addresses(value: str, status: str) -> None:
+@pytest.mark.parametrize(
+    ("value", "source", "status"),
+    [
+        ("true", "10.1.0.0/24", "holds"),
+        ("true\n    any_source: true", "10.1.0.0/24", "broken"),
+        ("false\n    any_source: true", "10.1.0.0/24", "holds"),
+        ("true", "10.2.0.99", "broken"),
+    ],
+)
+def test_assertions_let_such_a_vm_use_the_free_addresses(value: str, source: str, status: str) -> None:
     text = SITE.replace("external_dhcp: true", f"external_dhcp: {value}")
-    text = text.replace("{interface: office/dc}", "10.1.0.0/24")
+    text = text.replace("{interface: office/dc}", source)
     text += "expect: {never: [{from: {network: office}, to: {network: web}}]}\n"
     (outcome,) = decide_assertions(load_text(text).require()).values()
     assert outcome.status == status
