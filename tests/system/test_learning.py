@@ -235,11 +235,13 @@ def test_a_mac_is_forgotten_when_it_is_silent_and_not_while_it_sends(nested: Sta
 def test_another_bound_or_ageing_forgets_nothing(nested: Stack, tmp_path: Path) -> None:
     send("ne-one", *map(stranger, range(1, 4)))
     until(lambda: len(learned(nested)) == 3, "learned")
+    until(lambda: "may lack machines behind ne-one:eth0" in nested.call("macs").stderr, "the list says so")
     file = tmp_path / "nested.yaml"
     edited = NESTED.replace("learn_limit: 3", "learn_limit: 5")
     file.write_text(edited.replace("lan: {tenant: red}", "lan: {tenant: red, mac_ageing: 60}"))
     nested.apply(file)
     ages = {mac: age for mac, (_, age) in learned(nested).items()}
     assert ages.keys() == {stranger(number) for number in range(1, 4)}
+    assert nested.call("macs").stderr == ""
     send("ne-one", *map(stranger, range(4, 10)))
     until(lambda: len(learned(nested)) == 5, "the new bound holds")

@@ -41,7 +41,7 @@ VISIBLE: Final[dict[type, str]] = {
         "source destination source_port destination_port icmp_id icmp_type icmp_code packets bytes"
     ),
     connections.MacView: (
-        "topology tenant network mac kind bridge port device ofport entity ip age ageing source"
+        "topology tenant network mac kind bridge port device ofport entity ip age ageing is_port_full source"
     ),
     connections.MeterBandView: "type rate burst prec_level",
     connections.MeterView: (

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_views
+from vswitchctl.cli.common.output import print_json, print_views, warning_line
+
+if TYPE_CHECKING:
+    from vswitchctl.model.views.connections import MacView
 
 COLUMNS = ("NETWORK", "MAC", "KIND", "BRIDGE", "PORT", "AGE", "ADDRESSES")
 
@@ -54,6 +58,7 @@ def macs(
     }
     with context.client(ctx) as client:
         views = client.list("/macs", MacView, **query)
+    warn_of_full_ports(views)
     if json:
         print_json(views)
         return
@@ -73,3 +78,12 @@ def macs(
         ),
         views,
     )
+
+
+def warn_of_full_ports(views: Iterable[MacView]) -> None:
+    full = sorted({(view.port, view.network) for view in views if view.is_port_full})
+    for port, network in full:
+        warning_line(
+            f"the list may lack machines behind {port}, which has learned as many MAC addresses in network "
+            f"{network} as it may; to see them all, raise its 'learn_limit'"
+        )

@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Literal
 
 from vswitchctl.cli.common.output import warn_of_missing_hosts, warning_line
+from vswitchctl.cli.macs import warn_of_full_ports
 from vswitchctl.cli.show.leases import LeasedAddress, read_addresses
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.connections import MacView
@@ -36,6 +37,7 @@ def _read_macs(site: Site, **query: str) -> Sequence[MacView]:
         warning_line(f"cannot list the learned addresses: {error}")
         return ()
     warn_of_missing_hosts(missing)
+    warn_of_full_ports(macs)
     return macs
 
 

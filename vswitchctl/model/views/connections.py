@@ -196,6 +196,13 @@ class MacView(OnHost):
             "no frame for this time."
         ),
     )
+    is_port_full: bool = Field(
+        False,
+        description=(
+            "True if the port has learned as many MAC addresses in this network as its `learn_limit` allows, "
+            "so that further machines behind it are not listed. Always false if you select a MAC address."
+        ),
+    )
     source: str | None = Field(
         None, description="The 'file:line' that declares the topology object, if known."
     )
