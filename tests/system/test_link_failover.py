@@ -100,7 +100,7 @@ def test_ten_flaps_lose_only_what_the_first_three_lose(stack, tmp_path):
     until_addressed("at-l1", "at-l2")
 
     def reasons():
-        return " ".join(fault["reason"] for fault in stack.get("/health?kind=tunnel&faults=true"))
+        return " ".join(fault["reason"] for fault in stack.get("/health?kind=link&faults=true"))
 
     def flap():
         with dropping(devices("l1", "s1")):

@@ -108,5 +108,5 @@ def bfd_down_frame(source_mac: str, destination_mac: str) -> bytes:
 
 def link_faults(stack: Stack) -> dict[str, str]:
     """Return the health of each faulty link, by its name."""
-    faults = stack.get("/health?kind=tunnel&faults=true")
+    faults = stack.get("/health?kind=link&faults=true")
     return {fault["cause"].removeprefix(f"link:{NAME}/"): fault["health"] for fault in faults}
