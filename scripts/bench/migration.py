@@ -1,7 +1,7 @@
 """Compare a live migration under traffic with vswitchctl and with a usual setup of Open vSwitch.
 
 A lab has two hypervisors with libvirt and QEMU, and a third host with the VM's peer. In each round,
-`virsh migrate --live` moves the same VM through libvirt's TLS connection, in three setups:
+`virsh migrate --live` moves the same VM in three setups:
 
 plain  Learning bridges with VXLAN and a hand-written stateful ACL.
 ours   vswitchctl.
@@ -9,7 +9,7 @@ bare   vswitchctl, but the transferred connections are deleted when the VM resum
 
 The peer pings the VM every millisecond, and sends on four connections that the VM has opened and leaves idle.
 Three further connections use NAT. OVN is not compared. The option --others declares further VMs on all three
-hosts, which do not run.
+hosts, which do not run. With --encrypted, the memory is tunnelled through TLS, as by `vswitchctl migrate`.
 
 gap_added_ms           The time between sending the last packet that reached the VM on one host and the first
                        that reached it on the other, minus the VM's pause on QEMU's clock.
@@ -212,8 +212,10 @@ def main() -> None:
     arguments.add_argument("--others", type=int, default=0)
     arguments.add_argument("--table", action="store_true")
     arguments.add_argument("--only-ours", action="store_true")
+    arguments.add_argument("--encrypted", action="store_true")
     chosen = arguments.parse_args()
     ways = {"ours": WAYS["ours"]} if chosen.only_ours else WAYS
+    ways = {name: way._replace(encrypted=chosen.encrypted) for name, way in ways.items()}
     found = measured(ways, chosen.rounds, chosen.others, Console(stderr=True))
     if chosen.table or chosen.only_ours:
         Console().print(table(found))

@@ -43,7 +43,7 @@ class Way(NamedTuple):
 
     `peer` is the namespace that talks to the VM. libvirt plugs the VM into `bridge`, which is empty if
     vswitchctl plugs it. With `carried`, the transferred connections are kept, and with `translated`, the VM
-    also has connections through NAT.
+    also has connections through NAT. With `encrypted`, its memory travels in libvirt's TLS connection.
     """
 
     domain: str
@@ -52,6 +52,7 @@ class Way(NamedTuple):
     bridge: str = ""
     carried: bool = True
     translated: bool = False
+    encrypted: bool = False
 
 
 @dataclass(frozen=True)
@@ -258,7 +259,8 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
     with at_peer(lab, way.peer, "probes.py", ADDRESS) as probes:
         pauses.forgetful = not way.carried
         began = time.time()
-        lab.migrate_encrypted(way.domain, source, target)
+        migrate = lab.migrate_encrypted if way.encrypted else lab.migrate
+        migrate(way.domain, source, target)
         if not way.carried:
             pauses.forget(target)  # Some connections may have arrived after the VM resumed.
         stopped = pauses.wait(source, "STOP", began)
