@@ -39,7 +39,9 @@ def asserted_document(seed: int) -> dict:
 def without_policy(data):
     if not isinstance(data, dict):
         return data
-    return {key: without_policy(value) for key, value in data.items() if key not in ("acls", "expect")}
+    return {
+        key: without_policy(value) for key, value in data.items() if key not in ("acls", "audit", "expect")
+    }
 
 
 def join(host: Hypervisor, stack: HypervisorStack, name: str, network: str, group: str, mac: str):
