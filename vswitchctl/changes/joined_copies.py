@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.intent.topologies.prepared import Basis
 from vswitchctl.model.document.nodes import Vm
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.change_set import ChangeSet
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.joined_nics import with_joined_nics
@@ -33,6 +34,7 @@ def joined_copy_errors(change: ChangeSet, basis: Basis) -> Iterator[Issue]:
                 ("nodes", name),
                 f"node '{name}' is a copy of a VM that has joined through libvirt. Declaring it would "
                 "take it out of its port group",
-                f"remove the node and its links, or start from 'vswitchctl export {declared.name}'. To "
-                "declare the VM on purpose, remove the node's 'description'",
+                "remove the node and its links, or start from "
+                f"'vswitchctl export {shell_word(declared.name)}'. To declare the VM on purpose, remove the "
+                "node's 'description'",
             )

@@ -155,7 +155,8 @@ def test_a_second_uplink_can_take_the_gateway_of_the_first():
         f"hv{n}": f"  up{n}: {{kind: uplink, interface: eno1, trunk: {{wan: 104}}, bridge: br{n}}}\n"
         for n in (1, 2)
     }
-    shared = stored(SITE.replace(lan, "".join(uplinks.values())))
+    on_one_lan = "".join(uplinks.values()).replace("kind: uplink", "kind: uplink, lan: rack")
+    shared = stored(SITE.replace(lan, "  rack: {kind: lan}\n" + on_one_lan))
     first, second = (candidate.host for candidate in find_failover_orders(shared.topology)["wan"])
 
     def announced_moves(host):

@@ -27,11 +27,11 @@ links: [{ends: ["a:eth0", br0]}]
 """
 VALUES = {
     "NETWORK": "web", "VM": "vm1", "NAME": "new", "ADDRESS": "10.1.0.5", "SENSOR": "ids", "BYTES": "1400",
-    "SUBNET": "10.7.0.0/24", "NEXT_HOP": "10.1.0.5",
+    "SUBNET": "10.7.0.0/24", "NEXT_HOP": "10.1.0.5", "FIRST": "10.1.0.100", "LAST": "10.1.0.199",
 }  # fmt: skip
 PLACES = {
     ("floating", "forwards", "routes", "through_host"): ("routers", "edge"),
-    ("dhcp", "mtu"): ("networks", "web"),
+    ("dhcp", "mtu", "range"): ("networks", "web"),
     ("mirror", "qos: slow"): ("networks", "web", "portgroups", "default"),
     ("qos: {",): (),
     ("emulate",): ("links", 0),

@@ -30,7 +30,8 @@ TASKS: Final = {
     "mirror span": "add 'mirror: {to: \"SENSOR:eth0\"}' to the port group or interface" + _APPLY,
     "mtu": "add 'mtu: BYTES' to the network" + _APPLY,
     "vlan trunk uplink": (
-        "add a node such as 'rack: {kind: lan, hosts: all, interface: eth1, trunk: {NETWORK: 101}}'" + _APPLY
+        "add a node such as 'rack: {kind: lan, hosts: all, interface: eth1, trunk: {NETWORK: 101}}', and "
+        "give the network 'range: FIRST-LAST' with addresses that no machine of the LAN uses" + _APPLY
     ),
     "route": "add 'routes: [{to: SUBNET, via: NEXT_HOP}]' to the router" + _APPLY,
     "nat internet masquerade": (
