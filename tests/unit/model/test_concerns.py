@@ -28,11 +28,12 @@ def test_every_warning_about_a_topology_has_a_kind_of_its_own():
         *ROOT.glob("vswitchctl/topology/checks/*.py"),
     ):
         for issue in calls(ast.parse(file.read_text()), "Issue"):
-            if "'warning'" in ast.unparse(issue):
+            # A stored topology gets a warning for a tightened error too.
+            if "'warning'" in ast.unparse(issue) or "is_tightened=True" in ast.unparse(issue):
                 concerns = calls(issue, "concerning")
                 assert concerns, f"{file}:{issue.lineno}: add concerning(KIND, NAME...) to this warning"
                 kinds[ast.unparse(concerns[0].args[0])] += 1
-    assert len(kinds) > 20, "the search finds the checks"
+    assert len(kinds) > 40
     assert not [kind for kind, count in kinds.items() if count > 1]
 
 

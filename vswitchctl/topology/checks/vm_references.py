@@ -58,8 +58,13 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
         yield from _network_issues(subject, name.network, path)
         if is_address(domain):
             message = f"{shown(text)} means a VM whose name is {domain}, and not the VM with that address"
-            concern = concerning("address-as-name", domain)
-            yield Issue(path, message, _ADDRESS_REMEDY, concern=concern, is_tightened=True)
+            yield Issue(
+                path,
+                message,
+                _ADDRESS_REMEDY,
+                concern=concerning("address-as-name", domain),
+                is_tightened=True,
+            )
 
 
 def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
