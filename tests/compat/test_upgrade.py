@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.promises.releases import database_folders
 from tests.support.waiting import PATIENCE
+from vswitchctl.cluster.database.members import Cluster
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema, send_request
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer, schema_file
@@ -38,6 +39,7 @@ def test_an_upgrade_converts_the_served_database_and_a_way_back_is_refused(
         assert before == released_schema["version"]
         embedded.up_intent()
         assert (server.daemon.pid, read_schema(server.remote, DATABASE)["version"]) == (pid, now["version"])
+        assert Cluster(settings).status().schema_version == now["version"]
         backup = settings.state_dir / f"intent.db.before-{before}"
         if before == now["version"]:
             assert not backup.exists()

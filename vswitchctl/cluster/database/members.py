@@ -23,7 +23,7 @@ from vswitchctl.cluster.database.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.drivers.port_probe import probe_port
-from vswitchctl.drivers.processes.database_copy import DATABASE
+from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import COMMAND_TIMEOUT, IntentServer, schema_file
@@ -240,9 +240,10 @@ class Cluster:
         except Unreachable:
             self._check_log()
             raise
-        text = server["schema"]
-        # Use an empty schema if ovsdb-server is still joining a cluster and has no schema yet.
-        schema = json.loads(text) if isinstance(text, str) else {}
+        # A server that is still joining a cluster has no schema. Otherwise, ask for it, because the table
+        # _Server of Open vSwitch 3.1 keeps the former one after a conversion.
+        has_schema = isinstance(server["schema"], str)
+        schema = read_schema(self._server.remote, DATABASE) if has_schema else {}
         common = {
             "writable": server["connected"],
             "size": self._server.file.stat().st_size,

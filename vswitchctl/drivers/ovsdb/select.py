@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -84,7 +83,8 @@ def _read_status(remote: str, database: str, seconds: float) -> ServedDatabase:
     rows = select(remote, "_Server", {"Database": ("name", "connected", "schema")}, seconds)["Database"]
     for row in rows:
         if row["name"] == database:
-            schema = json.loads(row["schema"]) if row["schema"] else {}
+            # The column keeps the former schema after a conversion, as seen with Open vSwitch 3.1.
+            schema = _call(remote, "get_schema", [database], seconds) if row["schema"] else {}
             return ServedDatabase(remote, row["connected"], str(schema.get("version", "")))
     raise Unreachable(f"the server at {remote} has no database named {database}")
 
