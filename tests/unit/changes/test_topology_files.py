@@ -267,6 +267,17 @@ def test_neither_a_rollback_nor_a_generation_without_a_record_blocks(shop):
     assert shop.undone(TEXT, is_yaml=False) == []
 
 
+def test_an_edit_that_a_rollback_brings_back_is_protected_again(shop):
+    shop.set_port(81)
+    shop.apply(TEXT)
+    shop.roll_back(2)
+    assert shop.blocking(TEXT) == [2]
+    with_the_edit = with_port(81).replace(", through_host: true", "")
+    shop.apply(with_the_edit)
+    shop.roll_back(4)
+    assert (shop.blocking(TEXT), shop.blocking(with_the_edit)) == ([2], [])
+
+
 def test_a_change_of_comments_neither_blocks_nor_hides_an_edit(shop):
     shop.apply("# A comment from the web UI\n" + TEXT, edited=True)
     assert shop.undone(with_port(82)) == []

@@ -141,7 +141,7 @@ def add(
     if not json:
         if not rule.stateful and action == "allow":
             note_line("an SCTP rule is stateless, so its replies need a rule if their direction has rules")
-        note_line("add the rule to your topology file too, or the next apply of that file will remove it")
+        note_line("add the rule to your topology file too, or the next apply of that file will be refused")
 
 
 def _service(ports: dict[str, str | None], icmp: bool, protocol: str | None) -> dict[str, Any]:
