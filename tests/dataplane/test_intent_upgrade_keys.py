@@ -9,6 +9,7 @@ from tests.support.database.earlier_release import forget_upgrade_keys
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
+from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.topology import TopologyDocument
@@ -122,3 +123,11 @@ def test_a_stored_network_keeps_its_mtu_until_a_file_changes_it(server: IntentSe
     assert "local_mtu" not in str(server.rows("Network"))
     client.submit(request(OVERLAY.replace("libvirt", "mtu: 1450, libvirt")))
     assert not current(connect(), 3).upgrade_keys
+
+
+def test_an_export_lacks_the_key_but_the_text_for_an_edit_has_it(upgraded: Client, tmp_path) -> None:
+    files = TopologyFiles(upgraded, tmp_path, tmp_path)
+    current(upgraded, 2)
+    for generation in (1, 2):
+        assert resolvers(load_yaml(files.view("site", generation).text, "site.yaml").require()) == ENDED
+    assert resolvers(load_yaml(files.view("site", upgrade_keys=True).text, "site.yaml").require()) == KEPT

@@ -63,7 +63,7 @@ def test_only_a_key_or_an_upgrade_lets_queries_leave(stack: Stack, tmp_path: Pat
     until(lambda: resolves("upgraded"), "a topology of an earlier release forwards")
     assert "upgraded" in queries.read_text()
     assert "DNS queries leave these networks" in " ".join(stack.cli("status", code=1).split())
-    assert "resolvers" in stack.cli("export", "vault")
+    assert "resolvers" not in stack.cli("export", "vault")
 
     assert "no longer resolve outside names: vault" in " ".join(
         stack.cli("apply", str(file), "--yes").split()

@@ -15,7 +15,7 @@ TEXT = "\ufeff# größe \u202e\r\nname: pair"
 def test_a_pipe_gets_the_exact_bytes_and_a_terminal_no_control_characters(
     api: Served, cli: CommandLine
 ) -> None:
-    api.service.files.view = lambda name, generation: TopologyFileView(
+    api.service.files.view = lambda name, generation, upgrade_keys: TopologyFileView(
         topology=name,
         generation=generation or 9,
         file="p.yaml",

@@ -103,12 +103,21 @@ def file(
         int | None,
         Query(ge=1, le=MAX_GENERATION, description="The generation. Default: the current generation."),
     ] = None,
+    upgrade_keys: Annotated[
+        bool,
+        Query(
+            description=(
+                "Include the keys with which an upgrade has kept the defaults of an earlier release. Set "
+                "this if you store the text again with `edited`."
+            )
+        ),
+    ] = False,
 ) -> TopologyFileView:
     """Return the text of the applied YAML file, with its comments and with all later changes.
 
     If that text is not available, the reply contains regenerated text and the reason.
     """
-    return host.files.view(topology, generation)
+    return host.files.view(topology, generation, upgrade_keys)
 
 
 @router.post("/{topology}:edit", operation_id="edit_topology_file")

@@ -53,7 +53,9 @@ export async function readLocalFile(file: File): Promise<TextFile> {
 export async function loadFile(topology: string, generation?: number): Promise<AppliedFile> {
   const view = isOperator.value
     ? await body(
-        api.GET("/topologies/{topology}:file", { params: { path: { topology }, query: { generation } } }),
+        api.GET("/topologies/{topology}:file", {
+          params: { path: { topology }, query: { generation, upgrade_keys: true } },
+        }),
       )
     : await loadViewerFile(topology);
   return { ...view, ...decodeText(view.file, view.text) };
