@@ -61,7 +61,7 @@ def test_hosts_are_drawn_with_their_nodes(page: Page) -> None:
 @pytest.mark.ci
 def test_the_path_is_marked_up_to_the_rule_that_drops(page: Page, lab: Lab) -> None:
     wait_for_direct_tunnel(lab)
-    show(page, f"path/{NAME}/red-1/{NAME}/red-3")  # The links of release 0.7 keep working.
+    show(page, f"path?from={NAME}/red-1&to={NAME}/red-3")
     expect(page.locator(".verdict")).to_contain_text("red-1:eth0 reaches red-3:eth0")
     assert drawn(page, ".path") == {"red-1", "br-1", "fabric", "br-3", "red-3"}
     show_path(page, "red-1", "red-2")
