@@ -165,10 +165,15 @@ def _forwarding_remedy(
 ) -> Remedy:
     """Return the remedy for the named firewalls and for all other chains that drop forwarded packets."""
     remedies = [by_firewall[name] for name in firewalls if name in by_firewall]
-    if "Docker" in firewalls:
-        remedies += [_iptables("DOCKER-USER", version, rules) for version in docker_versions]
     dropping = find_dropping_chains("forward")
     chains = _for_versions(dropping.by_default, versions)
+    if "Docker" in firewalls:
+        # Only some installations of Docker filter IPv6, and the others lack the chain DOCKER-USER for it.
+        of_iptables = [chain for chain in chains if chain.is_of_iptables]
+        filtered = [version for version in versions if _for_versions(of_iptables, [version])]
+        remedies += [
+            _iptables("DOCKER-USER", version, rules) for version in sorted({*docker_versions, *filtered})
+        ]
     if "ufw" in firewalls or "Docker" in firewalls:
         # These programs use the chains of iptables, which the remedies above already open.
         chains = [chain for chain in chains if not chain.is_of_iptables]
