@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-_NIC_KEYS: Final = "network ip chosen mac acls audit dhcp_server trunk qos storm"
+_NIC_KEYS: Final = "network ip chosen mac acls audit trunk qos storm"
 _NODE_KEYS: Final = "host tenant movable"
 
 KNOWN_KEYS: Final = {

@@ -150,7 +150,8 @@ class Cluster:
             for address in map(member_address, remotes)
             if address.protocol == "ssl"
         ]
-        if not relays:
+        # A damaged member has already put its file aside, and has no topologies until it has caught up.
+        if not relays or self._server.rejoin.is_pending:
             return ()
         with Identity(self._settings.pki_dir).shown():
             cluster_topologies = _fetch_topology_names(
