@@ -15,7 +15,9 @@ from tests.support.promises.releases import database_folders
 from tests.support.waiting import until
 from vswitchctl.daemon.host_name import settle_name
 from vswitchctl.drivers.processes.database_copy import DATABASE, read_rows, read_schema, transact
+from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
+from vswitchctl.hosts.membership.store import RosterStore
 from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
@@ -305,10 +307,52 @@ def test_a_new_site_gets_the_tokens_and_remembers_its_own_revocations(old, fresh
     assert token_names(fresh) == ["a", "b", "c"]
 
 
-def test_a_token_that_has_ended_with_its_tenant_does_not_return_with_it(old, file):
+def test_a_new_site_with_more_writes_than_the_lost_one_gets_the_tokens(old, fresh, file):
+    add_tokens(old, "monitoring")
+    add_tokens(fresh, *"abcdefgh")
+    assert fresh.restore(old.backup(file)).revoked_tokens == []
+    assert token_names(fresh) == ["monitoring"]
+
+
+def test_a_new_site_learns_the_revocations_of_the_lost_one_from_its_backup(old, fresh, file, tmp_path):
+    add_tokens(old, "leaver", "monitoring")
+    old.backup(file)
+    revoke(old, "leaver")
+    fresh.restore(old.backup(tmp_path / "later.db"))
+    assert fresh.restore(file).revoked_tokens == ["leaver"]
+    assert token_names(fresh) == ["monitoring"]
+
+
+@pytest.mark.parametrize("later_writes", [0, 10])
+def test_a_database_that_has_lost_its_end_knows_only_its_own_revocations(old, file, later_writes):
+    add_tokens(old, "leaver")
+    intact = old.server.file.read_bytes()
+    add_tokens(old, "a", "b", "c")
+    old.backup(file)
+    old.server.embedded.down()
+    old.server.file.write_bytes(intact)
+    IntentServer(old.server.settings).mark.renew()
+    old.server.embedded.up_intent()
+    revoke(old, "leaver")
+    add_tokens(old, *map(str, range(later_writes)))
+    assert old.restore(file).revoked_tokens == ["leaver"]
+    assert token_names(old) == ["a", "b", "c"]
+
+
+def test_a_revocation_outlasts_the_records_of_a_cluster(old, fresh, file):
+    add_tokens(old, "leaver")
+    fresh.restore(old.backup(file))
+    revoke(fresh, "leaver")
+    RosterStore(fresh.server.settings).clear()
+    assert fresh.restore(file).revoked_tokens == ["leaver"]
+
+
+def test_a_token_that_has_ended_with_its_tenant_does_not_return_with_it(old, fresh, file, tmp_path):
     with old.on("hv1") as client:
         client.add_token(StoredToken("1", "customer", Role.VIEWER, digest="d", created=1, tenant="site"))
         old.backup(file)
         client.delete("site")
     assert old.restore(file).revoked_tokens == ["customer"]
     assert token_names(old) == []
+    fresh.restore(old.backup(tmp_path / "later.db"))
+    assert fresh.restore(file).revoked_tokens == ["customer"]

@@ -18,6 +18,8 @@ from vswitchctl.intent.topologies.tables import (
     CLUSTER_RECORD,
     HOST,
     MAINTENANCE,
+    REVOCATION,
+    SET_ASIDE,
     TUNNEL_KEY,
 )
 from vswitchctl.runtime.time_scale import scaled
@@ -79,7 +81,8 @@ class RosterStore:
 
     def clear(self) -> None:
         """Delete the records of a cluster that no longer exists."""
-        self._commit([{"op": "delete", "table": CLUSTER_RECORD, "where": [["kind", "!=", ACCEPTED_WARNING]]}])
+        where = [["kind", "!=", kept] for kept in (ACCEPTED_WARNING, REVOCATION, SET_ASIDE)]
+        self._commit([{"op": "delete", "table": CLUSTER_RECORD, "where": where}])
 
     def update(self, change: Callable[[Roster], Roster]) -> Roster:
         """Apply `change` atomically, and return the result.

@@ -210,11 +210,8 @@ class _Plan:
             "until": "==",
             "rows": nics,
         }
-        # The first number fails after another write (see `write_log.py`). The second continues the count of
-        # the backup, so that the database is newer than that backup from now on.
-        last = last_write(self._current)
-        for number in sorted({last + 1, max(last, last_write(self.adopted_rows)) + 1}):
-            yield {"op": "insert", "table": WRITE_LOG, "row": {"number": number}}
+        number = last_write(self._current) + 1
+        yield {"op": "insert", "table": WRITE_LOG, "row": {"number": number}}  # See `write_log.py`.
 
     def _restored_moves(self) -> Iterator[dict[str, Any]]:
         """Yield the last migration of each node that a file declares, unless its topology exists already.

@@ -3,14 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from itertools import chain
 from typing import Any, NamedTuple
 
 from vswitchctl.errors import Conflict, NotFound
+from vswitchctl.intent.joined_nics.assignments import delete_rows
 from vswitchctl.intent.topologies.row_diff import Operation
-from vswitchctl.intent.topologies.tables import TOKENS, TOPOLOGY
+from vswitchctl.intent.topologies.tables import CLUSTER_RECORD, REVOCATION, TOKENS, TOPOLOGY
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.views.tokens import StoredToken, TenantName, tenant_name
 from vswitchctl.topology.similar_names import list_some
+
+
+def record_token(kind: str, token_id: str) -> list[Operation]:
+    """Return the operations that record the fate of a token, even if that record exists already."""
+    row = {"kind": kind, "name": token_id}
+    return [delete_rows(CLUSTER_RECORD, **row), {"op": "insert", "table": CLUSTER_RECORD, "row": row}]
+
+
+def _revoke(token_id: str) -> list[Operation]:
+    """Delete a token, and leave the record that keeps a restore from bringing it back."""
+    return [delete_rows(TOKENS, id=token_id), *record_token(REVOCATION, token_id)]
 
 
 class AddTokenCommand(UserWrite):
@@ -49,16 +62,17 @@ class RemoveTokenCommand(UserWrite):
             raise NotFound(
                 f"token '{self._id}' does not exist", "to list the tokens, run: vswitchctl token list"
             )
-        return Outcome([{"op": "delete", "table": TOKENS, "where": [["id", "==", self._id]]}])
+        return Outcome(_revoke(self._id))
 
 
 class EndedTokens(NamedTuple):
-    """The names of the tokens that a change of a topology revokes."""
+    """The tokens that a change of a topology revokes."""
 
     names: tuple[str, ...] = ()
+    ids: tuple[str, ...] = ()
 
     def operations(self) -> list[Operation]:
-        return [{"op": "delete", "table": TOKENS, "where": [["name", "==", name]]} for name in self.names]
+        return list(chain.from_iterable(map(_revoke, self.ids)))
 
     def added_to(self, summary: str) -> str:
         """Name the tokens in the summary of a generation."""
@@ -84,4 +98,5 @@ def find_ended_tokens(tables: Any, topology: str, tenants: Collection[str]) -> E
         for tenant in row.tenants:
             if row.name != topology or tenant.name in tenants:
                 lasting |= covering_scopes(row.name, tenant.name)
-    return EndedTokens(tuple(sorted(row.name for row in tokens if tenant_name(row.tenant) not in lasting)))
+    ended = [row for row in tokens if tenant_name(row.tenant) not in lasting]
+    return EndedTokens(names=tuple(sorted(row.name for row in ended)), ids=tuple(row.id for row in ended))
