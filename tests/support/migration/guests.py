@@ -42,13 +42,17 @@ class GuestLab(Lab):
         """
         nic = Nic(mac, address, "bridge", bridge, openvswitch=True) if bridge else Nic(mac, address)
         nic = Nic(mac, address, "network", network, offload=True) if network else nic
+        self.define_with_nics(host, name, nic)
+
+    def define_with_nics(self, host: str, name: str, *nics: Nic) -> None:
+        """Define a guest. The other methods know it by its first NIC."""
         file = self.file.parent / f"{self.name}-{name}.xml"
-        file.write_text(domain(name, [nic], f"/run/{name}.console"))
+        file.write_text(domain(name, nics, f"/run/{name}.console"))
         try:
             self.virsh(host, "define", str(file))
         finally:
             file.unlink()
-        self._guests[name] = nic
+        self._guests[name] = nics[0]
 
     def boot(self, host: str, name: str) -> None:
         """Start a defined guest, and wait until it answers."""
