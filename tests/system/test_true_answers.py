@@ -73,6 +73,7 @@ def check_coverage(total: Tally) -> None:
     assert counts["deleted rules"]
     assert counts["leaks"]
     assert counts["packets that only a forwarder passes"]
+    assert counts["packets with any_source"]
     assert counts["history answers"]
     assert counts["cut connections"]
     assert counts["held links with a loss"]

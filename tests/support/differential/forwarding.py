@@ -23,22 +23,29 @@ FORWARDER = "forwarder"
 ANNEX = "annex-11"
 _SUBNETS = ["10.77.0.0/24", "fd00:77::0/64"]
 _HOST = 77
+_INNER_ADDRESS = f"10.77.0.{_HOST}"
+_UNKNOWN_NEXT_HOP = f"no declared endpoint in network annex has the address {_INNER_ADDRESS}"
+"""`trace` declines a packet whose next hop is the forwarder's interface without `ip`."""
 _MASQUERADE = "table ip nat { chain out { type nat hook postrouting priority srcnat; masquerade; }; }"
 
 
-def with_annex(document: Document, random: Random) -> Document:
-    """Return a valid copy in which `FORWARDER` leads from some endpoint to the new endpoint `ANNEX`."""
+def with_annex(document: Document, random: Random, *, any_source: bool | None) -> Document:
+    """Return a valid copy in which `FORWARDER` leads from some endpoint to the new endpoint `ANNEX`.
+
+    If `any_source` is None, the forwarder has no port security. Otherwise, its interface in the annex has
+    port security but no `ip`, and that network gets this value.
+    """
     for _ in range(100):
         draft = Draft(copy.deepcopy(document), random, protocol="")
         name, _ = draft.choose_interface()
         if find_router(document, name) and not is_controlled(document, name):
-            _add_annex(draft, name)
+            _add_annex(draft, name, any_source=any_source)
             if is_valid(draft.document):
                 return draft.document
     raise AssertionError("no endpoint can get a forwarder")
 
 
-def _add_annex(draft: Draft, name: str) -> None:
+def _add_annex(draft: Draft, name: str, *, any_source: bool | None) -> None:
     document, random = draft.document, draft.random
     node = document["nodes"][name]
     network = list_interfaces(document)[name]["network"]
@@ -61,6 +68,9 @@ def _add_annex(draft: Draft, name: str) -> None:
     interfaces["eth1"] = {"network": "annex", "ip": draft.make_addresses("annex", _HOST)}
     for interface in interfaces.values():
         interface["port_security"] = False
+    if any_source is not None:
+        interfaces["eth1"] = {"network": "annex"}
+        document["networks"]["annex"]["any_source"] = any_source
 
 
 def _forwarder_address(draft: Draft, network: str) -> str:
@@ -69,6 +79,7 @@ def _forwarder_address(draft: Draft, network: str) -> str:
 
 def start_forwarding(*, with_nat: bool) -> None:
     inside = ("ip", "netns", "exec", FORWARDER)
+    run(*inside, "ip", "address", "replace", f"{_INNER_ADDRESS}/24", "dev", "eth1")  # The file may omit it.
     run(*inside, "sysctl", "-qw", "net.ipv4.ip_forward=1")
     run(*inside, "nft", "flush ruleset")
     if with_nat:
@@ -104,10 +115,12 @@ def judge_never(document: Document, protocol: str, arrivals: Fates, tally: Tally
             is_right = outcome.status == "broken" or bool(outcome.assumption)
             tally.judge("never with a forwarder", is_right, f"{outcome.status} for {assertion}")
             tally.counts["packets that only a forwarder passes"] += outcome.status == "holds"
+            tally.counts["packets with any_source"] += document["networks"]["annex"].get("any_source", False)
 
 
 def judge_traces(http: httpx.Client, document: Document, protocol: str, fates: Fates, tally: Tally) -> None:
     """Require that no trace drops a packet that was answered. Each pair of addresses is traced once."""
+    is_undeclared = "ip" not in document["nodes"][FORWARDER]["interfaces"]["eth1"]
     by_pair = {(packet.source, packet.destination): packet for packet in sorted(fates)}
     for packet in by_pair.values():
         entry = find_entry(document, packet)
@@ -115,6 +128,9 @@ def judge_traces(http: httpx.Client, document: Document, protocol: str, fates: F
             continue
         request = {**entry, "to": packet.destination, "protocol": protocol}
         view = http.post("/trace", json=request | ({"port": packet.port} if packet.port else {})).json()
+        if is_undeclared and view.get("detail") == _UNKNOWN_NEXT_HOP:
+            tally.leave_undecided("trace with a forwarder")
+            continue
         verdicts = [view[way]["verdict"] for way in ("forth", "back") if view.get(way)]
         is_right = bool(view.get("delivered")) or "unknown" in verdicts
         said = view.get("sentence") or view["detail"]

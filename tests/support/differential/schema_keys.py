@@ -30,7 +30,6 @@ LEFT_OUT = {
     "It concerns only DHCP clients or lookups, and the namespaces have fixed addresses.": """
         ClientDhcp.* DhcpRoute.* Interface.dhcp Dhcp.boot_* Dhcp.options Dhcp.lease_time Dhcp.default_route
         Dhcp.address Dhcp.gateway Dhcp.domain Dhcp.search Dhcp.forward Dhcp.ntp Dhcp.routes""",
-    "It concerns only interfaces without addresses, which no probe can use.": "Network.any_source",
     "It copies packets, and the answers are not about copies.": "Topology.sflow Sflow.* Mirror.* *.mirror",
     "The product writes it, for automatic addresses or for a router with `through_host`.": """
         Interface.chosen Uplink.through_host RouterRoute.through_host""",

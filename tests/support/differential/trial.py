@@ -125,7 +125,8 @@ class Trial:
     def forward(self) -> None:
         """Add an endpoint that forwards packets for a while, and judge `never`, `history` and `trace`."""
         random = Random(f"forwarder {self._seed}")
-        document = forwarding.with_annex(self._document, random)
+        any_source = (None, True, False)[self._seed % 3]
+        document = forwarding.with_annex(self._document, random, any_source=any_source)
         file = self._file.with_stem("annex")
         file.write_text(json.dumps(document))
         self._stack.apply(file)

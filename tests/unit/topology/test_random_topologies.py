@@ -8,6 +8,7 @@ from fnmatch import filter as matching
 
 from tests.support.differential.draft import Document, Draft
 from tests.support.differential.edits.names import NAME_EDITS
+from tests.support.differential.forwarding import with_annex
 from tests.support.differential.generator import EDITS, Generator, is_valid
 from tests.support.differential.schema_keys import LEFT_OUT, list_schema_keys, list_used_keys
 
@@ -19,6 +20,7 @@ def list_edited_documents() -> Iterator[Document]:
             draft = Draft(copy.deepcopy(generator.document), generator.random, generator.protocol)
             edit(draft)
             yield draft.document
+        yield with_annex(generator.document, generator.random, any_source=True)
 
 
 def test_each_key_is_generated_or_has_a_reason_why_not():
