@@ -1,7 +1,7 @@
 """The flows with which a gateway sends ARP requests on a LAN that several hosts share.
 
 Every receiver of a request updates its entry for the sender (RFC 826), so only the active host may name the
-gateway's address. A request from 0.0.0.0 is no alternative, because it claims the wanted address, and a
+gateway's address. A request from 0.0.0.0 is not an alternative, because it claims the wanted address, and a
 booting machine then gives that address up (RFC 5227 section 2.1.1).
 
 A standby host therefore asks from a link-local address. Routers ignore a sender outside their subnet, so the
