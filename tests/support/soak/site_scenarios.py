@@ -11,7 +11,7 @@ from tests.support.soak.scenarios import check_restart
 from tests.support.soak.site import Site
 from tests.support.soak.steps import scenario
 from tests.support.soak.vms import create
-from tests.support.soak.writes import Write
+from tests.support.soak.writes import ALLOW_OUT, Write
 from tests.support.waiting import until
 from vswitchctl.features.libvirt_networks.joined_nic_reports import SETTLED
 
@@ -39,7 +39,7 @@ def restore_backup(site):
     generation = site.histories[MAIN].generation
 
     rule = {"direction": "in", "action": "deny", "description": site.generate.label()}
-    site.insist(Write(MAIN, "acls", "red-acl0", [rule]), member)
+    site.insist(Write(MAIN, "acls", "red-acl0", [rule, ALLOW_OUT]), member)
     site.insist(
         Write(MAIN, "nodes", f"{site.generate.label()}-later", namespace("red", "hv1", "pool")), member
     )
