@@ -15,6 +15,7 @@ from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets, stop_forwarding
 from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.host_network import read_host_network
 from vswitchctl.drivers.netlink.link_state import UplinkDevices, read_link_states, set_mtus
 from vswitchctl.drivers.netlink.pyroute2_calls import call_iproute
 from vswitchctl.model.state.link_state import LinkState
@@ -87,3 +88,16 @@ def test_every_next_hop_of_the_default_route_is_in_use(host) -> None:
     ip("route add default nexthop dev eth0 nexthop dev eth1")
     uses = host.driver.uses(["eth0", "eth1", "", "x" * 200])
     assert {name: use.default_route for name, use in uses.items()} == {"eth0": True, "eth1": True}
+
+
+def test_the_hosts_network_is_read_whole_while_devices_come_and_go(host, tmp_path) -> None:
+    """So many devices need several datagrams, and a change between two of them interrupts the dump."""
+    pairs, changes = tmp_path / "pairs", tmp_path / "changes"
+    pairs.write_text("".join(f"link add a{number} type veth peer name b{number}\n" for number in range(40)))
+    changes.write_text("link add gone type bridge\nlink delete gone\n" * 40)
+    ip(f"-batch {pairs}")
+    with subprocess.Popen(["ip", "-batch", changes]) as changing:
+        counts = set()
+        while changing.poll() is None:
+            counts.add(sum(device.kind == "veth" for device in read_host_network().interfaces))
+    assert counts == {82}

@@ -11,7 +11,6 @@ from functools import partial
 from typing import NamedTuple
 
 from pyroute2.iproute import IPRoute
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.errors import UserError
@@ -21,6 +20,7 @@ from vswitchctl.lab.views import LabFault
 from vswitchctl.lab.wiring import (
     device_index,
     ensure_bridge,
+    list_down_devices,
     nic_mac,
     open_network_namespace,
     run_in_namespace,
@@ -95,7 +95,7 @@ class Switches:
         """
         if not self._plan.switches:
             return ()
-        down_devices = run_in_namespace(self._machine, _list_down_devices)
+        down_devices = run_in_namespace(self._machine, list_down_devices)
         faults = []
         for host in self._plan.hosts:
             if any(uplink.port in down_devices for uplink in self._uplinks(host)):
@@ -145,8 +145,3 @@ def _unplug_ports(ports: Sequence[str]) -> None:
     with IPRoute() as links:
         for port in ports:
             links.link("set", index=device_index(links, port), state="down")
-
-
-def _list_down_devices() -> frozenset[str]:
-    with IPRoute() as links:
-        return frozenset(link.get("ifname") for link in links.get_links() if not link["flags"] & IFF_UP)

@@ -14,7 +14,7 @@ import os
 import re
 import socket
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
@@ -23,11 +23,13 @@ from typing import Any, Final, TypeVar, cast
 from pyroute2.iproute import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 from pyroute2.netlink.nfnetlink.nftsocket import Cmp, Regs
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP
+from pyroute2.netlink.rtnl import RTM_GETLINK
 from pyroute2.nftables.expressions import genex, verdict
 from pyroute2.nftables.main import NFTables
 
 from vswitchctl.drivers.netlink import kernel
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.parse import parse_link
 from vswitchctl.drivers.netns import run_in_thread
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
@@ -155,8 +157,7 @@ class Underlay:
     def _faults(self) -> tuple[LabFault, ...]:
         names = {host.number: host.name for host in self._plan.hosts}
         ports = {_port_name(wire, host): (wire, host.name) for host in self._plan.hosts for wire in WIRES}
-        with IPRoute() as links:
-            down = {link.get("ifname") for link in links.get_links() if not link["flags"] & IFF_UP}
+        down = list_down_devices()
         unplugged = [
             LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down
         ]
@@ -188,6 +189,12 @@ def _devices(host: LabHost) -> dict[Wire, str]:
 def _set_link_down(wire: Wire, host: LabHost) -> None:
     with IPRoute() as links:
         links.link("set", index=device_index(links, _port_name(wire, host)), state="down")
+
+
+def list_down_devices() -> frozenset[str]:
+    with closing(Channel(0)) as channel:
+        links = [parse_link(body) for body in channel.dump(RTM_GETLINK)]
+    return frozenset(link.name for link in links if not link.up)
 
 
 def device_index(links: IPRoute, name: str) -> int:

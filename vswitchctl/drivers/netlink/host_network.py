@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 from typing import Any, Final
 
 from pyroute2 import IPRoute, NetlinkError
-from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_PERMANENT
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
+from pyroute2.netlink.rtnl import RTM_GETADDR, RTM_GETLINK
+from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_PERMANENT, ifaddrmsg
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP, ifinfmsg
 
+from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, RT_TABLE_MAIN
+from vswitchctl.drivers.netlink.pyroute2_calls import decode_reply
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import parse_alias
@@ -28,15 +32,18 @@ _VLAN_FILTERING: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_BR_VLAN_FILTE
 
 
 def read_host_network() -> HostNetwork:
-    """Return the configuration of this process's network namespace. Raises OSError."""
+    """Return the configuration of this process's network namespace. Raises OSError or ApplyError."""
+    # A device that comes or goes interrupts these two dumps. A Channel repeats them, whereas IPRoute fails.
+    with closing(Channel(0)) as channel:
+        links = [decode_reply(ifinfmsg, body) for body in channel.dump(RTM_GETLINK)]
+        addresses = [decode_reply(ifaddrmsg, body) for body in channel.dump(RTM_GETADDR)]
+    addresses = [row for row in addresses if row["scope"] == RT_SCOPE_UNIVERSE]
     try:
         with IPRoute() as netlink:
-            links = list(netlink.get_links())
-            addresses = [row for row in netlink.get_addr() if row["scope"] == RT_SCOPE_UNIVERSE]
             routes = list(netlink.get_routes(family=socket.AF_INET))
             neighbours = list(netlink.get_neighbours(family=socket.AF_INET))
     except NetlinkError as error:
-        raise OSError(error.code, "cannot read the host's network devices") from error
+        raise OSError(error.code, "cannot read the host's routes and neighbours") from error
     names = {link["index"]: _text(link.get("IFLA_IFNAME")) for link in links}
     # Put the routes of the main table first, and sort by metric within both groups.
     routes.sort(key=lambda route: (route["table"] != RT_TABLE_MAIN, route.get("RTA_PRIORITY") or 0))
