@@ -269,6 +269,7 @@ def test_a_machine_behind_an_uplink_cannot_make_the_service_reply_to_an_endpoint
     file = tmp_path / "guarded.json"
     topology = json.loads(file.read_text())
     topology["nodes"]["lan"] = {"kind": "uplink", "interface": "lan0", "network": "web"}
+    topology["networks"]["web"]["dhcp"]["address"] = service.ip
     topology["nodes"]["witness"] = {
         "kind": "namespace",
         "tenant": "red",
