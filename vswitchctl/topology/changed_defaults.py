@@ -30,9 +30,9 @@ class ChangedDefault(NamedTuple):
     key: str
     """The line that a user writes to keep the behaviour."""
     exposure: str
-    """What `status` reports while the key is there, or '' if the former behaviour is harmless."""
+    """The finding of `status` while the key is there, or '' if the former behaviour is harmless."""
     loss: str
-    """What a plan says if its file lacks the key, or '' if the plan has a warning of its own."""
+    """The warning for a file that lacks the key, or '' if the plan has a warning of its own."""
     outlasts: Callable[[Topology, Topology, UpgradeKey], bool] = lambda before, after, key: False
     """Returns whether the key stays, although a file without it replaces the topology."""
 

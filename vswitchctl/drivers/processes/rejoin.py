@@ -19,7 +19,7 @@ from vswitchctl.pki.private_file import write_private
 
 
 class Membership(NamedTuple):
-    """The UUID of a cluster, the Raft address of this host, and those of the other members."""
+    """The UUID of a cluster, and the Raft addresses of this host and of the other members."""
 
     cluster: str
     address: str

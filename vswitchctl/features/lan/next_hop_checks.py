@@ -1,4 +1,4 @@
-"""Check whether the next hops on a LAN reply to an uplink, without disturbing one that is booting.
+"""Check whether the next hops on a LAN reply to an uplink, without disturbing a booting router.
 
 The request comes from a link-local address, because the uplink may only be able to send, and the gateway's
 address would then attract traffic. Some routers ignore such a sender, and reply only to an ARP probe from

@@ -1,7 +1,7 @@
 """Choose the API tokens that a restore brings back.
 
-A token of the backup stays away if the database has a record of its revocation. The records of the backup
-are added to those of the database, so that a new site does not revive a token from an even older backup.
+A token of the backup stays away if the database has a record of its revocation. The database also takes
+over the backup's records, so that a new site does not revive a token from an even older backup.
 
 Releases up to 0.13.0 left no record. If the database is the continuation of the backup, a token that it has
 lost since then therefore also counts as revoked, unless a restore has removed it.

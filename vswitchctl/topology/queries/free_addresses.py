@@ -30,8 +30,8 @@ class FreeAddresses(NamedTuple):
 def free_addresses(topology: Topology, name: str) -> FreeAddresses | None:
     """Return the free addresses of a network, or None if every address is free.
 
-    They are those of its subnets. For an IP version in which it has none, as on a LAN with its own DHCP
-    server, they are all addresses outside the related networks.
+    The usable addresses lie in the network's subnets. If it has no subnet of an IP version, as on a LAN with
+    its own DHCP server, all addresses outside the related networks are usable.
     """
     network = topology.networks[name]
     if network.any_source:

@@ -1,7 +1,7 @@
 """Choose how a live migration encrypts the memory and the disks of a VM.
 
 The default is a tunnel through the connection between the libvirt daemons, because it needs no further
-certificates or ports. Where that is impossible or would not encrypt, QEMU uses TLS itself.
+certificates or ports. If that tunnel is impossible or would not encrypt, QEMU uses TLS itself.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ def find_lost_networks(stored: Stored, host: str, health: Iterable[HealthView]) 
     """Map each network in which `host` reaches no other host to the fault that cuts it off."""
     views = [view for view in health if (view.host, view.topology) == (host, stored.topology.name)]
     uplinks = [view for view in views if view.kind in ("uplink", "bond")]
-    # Allowance for 0.13.0: its hosts can report the fault of a link as that of a tunnel.
+    # Allowance for 0.13.0: its hosts can report a link's fault with the kind 'tunnel'.
     tunnels = [view for view in views if view.kind == "tunnel" and not view.cause.startswith(LINK)]
     has_tunnel = not all(map(_carries_nothing, tunnels))
     lost = dict(_find_missing_vlans(stored, host, views))
