@@ -25,8 +25,6 @@ ARP_FOR_SERVER = 106
 RENEWAL = 80
 
 
-_BROADCAST = 0xFFFFFFFFFFFF
-
 # Set the source address of a DHCP renewal to 0.0.0.0, so that the packet passes port security.
 _RENEWAL = Template(
     SOURCE_ADDRESS,
@@ -69,7 +67,7 @@ def _arp_reply(match: Match) -> Template:
 
 
 # Reply to ARP requests for the DHCP server, because a client needs its MAC address to renew a lease.
-_RESOLVE_SERVER = _arp_reply({f.ETH_DST: _BROADCAST, f.ARP_TPA: Var("address")})
+_RESOLVE_SERVER = _arp_reply({f.ETH_DST: f.BROADCAST_MAC, f.ARP_TPA: Var("address")})
 # Reply to every ARP request that is sent to the DHCP server's MAC address.
 # After a subnet change, clients still ask for the server's old IP address (RFC 1122, 2.3.2.1).
 _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})

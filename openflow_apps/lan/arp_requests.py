@@ -44,7 +44,6 @@ SHARED_REPLIES = 0x037600000002
 FROM_PEER = ARP_OR_ND - 5
 """The priority in table lan_from of the flows for other hosts' requests, and for the replies to them."""
 
-_BROADCAST = 0xFFFFFFFFFFFF
 _UNICAST = (0, f.GROUP_BIT)
 _REQUEST: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REQUEST}
 _REPLY: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REPLY}
@@ -56,7 +55,7 @@ _ON_BEHALF_OF = Bits(f.ARP_THA, 0, 32, f.ARP_THA.name)
 _ASK_AS_STANDBY = output_templates(
     REQUEST,
     _REQUEST,
-    set_field(f.ETH_DST, _BROADCAST),
+    set_field(f.ETH_DST, f.BROADCAST_MAC),
     set_field(f.ARP_SHA, Var("mac")),
     move(f.ARP_SPA, _ON_BEHALF_OF),
     set_field(f.ARP_SPA, Var("address")),
@@ -104,7 +103,7 @@ def _peer_request_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow
     as_local_gateway = set_field(f.ARP_SHA, gateway.gateway)
     for address in _ipv4_addresses(gateway):
         of_active: Match = {**_REQUEST, f.ARP_SPA: address}
-        yield _from_lan(gateway, {**of_active, f.ETH_DST: _BROADCAST}, [as_local_gateway], next_table)
+        yield _from_lan(gateway, {**of_active, f.ETH_DST: f.BROADCAST_MAC}, [as_local_gateway], next_table)
         # A unicast request is the probe of a next hop, whose reply must return to the host that counts it.
         as_standby = set_field(f.ARP_SPA, standby_sender(gateway.mac))
         yield _from_lan(gateway, {**of_active, f.ETH_DST: _UNICAST}, [as_standby], next_table)

@@ -15,7 +15,7 @@ from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import load, resubmit, set_field
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
-from vswitchctl.pipeline.fields import ETH_DST, GROUP_BIT, IN_PORT
+from vswitchctl.pipeline.fields import BROADCAST_MAC, ETH_DST, GROUP_BIT, IN_PORT
 from vswitchctl.pipeline.registers import MADE_BROADCAST, OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, L2_LOOKUP, NEXT, STORM, UNKNOWN_STORM
 
@@ -28,9 +28,7 @@ LIMITED_LATE = 91
 """The priority in table l2_lookup, which is just above the flow for all other broadcasts."""
 
 
-BROADCAST = 0xFFFFFFFFFFFF
-
-MAKE_BROADCAST = (set_field(ETH_DST, BROADCAST), load(MADE_BROADCAST, 1))
+MAKE_BROADCAST = (set_field(ETH_DST, BROADCAST_MAC), load(MADE_BROADCAST, 1))
 """The actions that turn a unicast frame into a broadcast, which counts against its sender's limit."""
 
 # The indexes of a port's storm control meters. Indexes 0 to 3 are used for rate limits.
@@ -50,7 +48,7 @@ _UNKNOWN_STORM_DEFAULT = Template(UNKNOWN_STORM, DEFAULT, {}, goto=NEXT)
 
 @cache
 def _storm_template(broadcast: bool, metered: bool) -> Template:
-    address = BROADCAST if broadcast else (GROUP_BIT, GROUP_BIT)
+    address = BROADCAST_MAC if broadcast else (GROUP_BIT, GROUP_BIT)
     match: Match = {IN_PORT: Var("port"), ETH_DST: address}
     meter = Var("meter") if metered else None
     priority = LIMITED + 1 if broadcast else LIMITED

@@ -28,6 +28,7 @@ from vswitchctl.pipeline.fields import (
     ARP_SPA,
     ARP_THA,
     ARP_TPA,
+    BROADCAST_MAC,
     ETH_DST,
     ETH_SRC,
     ETH_TYPE,
@@ -51,8 +52,6 @@ from vswitchctl.pipeline.fields import (
 )
 from vswitchctl.pipeline.registers import NETWORK, SCRATCH
 from vswitchctl.pipeline.tables import ARP_ND, ND_ANSWER, NEXT, Table
-
-BROADCAST = 0xFFFFFFFFFFFF
 
 SOLICITED_OVERRIDE = 0x60000000
 """The Solicited and Override flags of a neighbour advertisement (RFC 4861 section 4.4)."""
@@ -94,7 +93,7 @@ _GRATUITOUS_ARP = Template(
 _REPLY_TO_ARP = Template(
     ARP_ND,
     KNOWN,
-    {NETWORK: Var("network"), ETH_DST: BROADCAST, **_REQUEST, ARP_TPA: Var("address")},
+    {NETWORK: Var("network"), ETH_DST: BROADCAST_MAC, **_REQUEST, ARP_TPA: Var("address")},
     [
         move(ETH_SRC, ETH_DST),
         set_field(ETH_SRC, Var("mac")),
@@ -109,7 +108,7 @@ _REPLY_TO_ARP = Template(
 _UNICAST_ARP = Template(
     ARP_ND,
     KNOWN,
-    {NETWORK: Var("network"), ETH_DST: BROADCAST, **_REQUEST, ARP_TPA: Var("address")},
+    {NETWORK: Var("network"), ETH_DST: BROADCAST_MAC, **_REQUEST, ARP_TPA: Var("address")},
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )

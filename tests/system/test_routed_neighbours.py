@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from openflow_apps.qos.storm_control import BROADCAST
 from openflow_apps.routing.floating import MAX_LEARNED
 from openflow_apps.routing.undeclared import NOTICE
 from tests.support.commands import inside, run
@@ -24,6 +23,7 @@ from tests.support.traffic.frames import arp, packet_socket, socket_in
 from tests.support.traffic.pings import until_addressed, until_pinged
 from tests.support.waiting import until
 from vswitchctl.drivers.openflow.arp_limit import MAX_REQUESTS
+from vswitchctl.pipeline.fields import BROADCAST_MAC
 from vswitchctl.pipeline.tables import L2_LEARNED, OUTER_LEARNED
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.load import load_text
@@ -291,7 +291,7 @@ def test_the_commands_trace_a_guest_with_the_addresses_that_it_really_has(site: 
 
 @pytest.mark.parametrize(
     ("guest", "mac", "address", "copied_to"),
-    [("free", FREE_MAC, FREE[0], NOTICE), ("pc", PC_MAC, "10.2.0.101", BROADCAST)],
+    [("free", FREE_MAC, FREE[0], NOTICE), ("pc", PC_MAC, "10.2.0.101", BROADCAST_MAC)],
     ids=["undeclared", "virtual"],
 )
 def test_replies_to_the_gateway_stay_within_the_storm_limit(

@@ -20,6 +20,7 @@ __all__ = [
     "ARP_SPA",
     "ARP_THA",
     "ARP_TPA",
+    "BROADCAST_MAC",
     "BY_HEADER",
     "CONJ_ID",
     "CT_LABEL",
@@ -303,6 +304,7 @@ ETH_SRC = _declare_field("dl_src", OXM, 4, 6, nxm=(OF, 2))
 ETH_DST = _declare_field("dl_dst", OXM, 3, 6, nxm=(OF, 1))
 GROUP_BIT = 0x010000000000
 """The bit that marks a broadcast or multicast MAC address: the lowest bit of the first byte (IEEE 802.3)."""
+BROADCAST_MAC = 0xFFFFFFFFFFFF
 ETH_TYPE = _declare_field("dl_type", OXM, 5, 2, maskable=False, nxm=(OF, 3))
 VLAN_VID = _declare_field("vlan_vid", OXM, 6, 2, bits=13)
 """The field with the 12-bit VLAN ID and the bit OFPVID_PRESENT (0x1000).
