@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+from random import Random
 from unittest.mock import Mock
 
 import pytest
@@ -54,12 +56,16 @@ class Shop:
     def parse(self, text):
         return FileParser()(text.encode(), "shop.yaml", lambda _: None)[0]
 
-    def apply(self, text, *, edited=False):
-        stored = self.files.encrypt("shop", "shop.yaml", text.encode())
-        options = (
-            {"text": stored.indirect(), "origin": "edit"} if edited else {"text": stored, "origin": "file"}
+    def apply(self, text, *, edited=False, file="shop.yaml"):
+        stored = self.files.encrypt("shop", file, text.encode())
+        origin = "edit" if edited else "file"
+        document = self.parse(text)
+        self.store.submit(
+            DocumentRequest(document),
+            text=stored.indirect() if edited else stored,
+            text_matches=self.files.find_match(document.topology, text, origin),
+            origin=origin,
         )
-        self.store.submit(DocumentRequest(self.parse(text)), **options)
 
     def apply_as_json(self, text, origin="document"):
         self.store.submit(DocumentRequest(self.parse(text)), origin=origin)
@@ -85,7 +91,7 @@ class Shop:
 
     def plan(self, text, origin="file", is_yaml=True):
         plan = PlanView(topology="shop", generation=1, changes=())
-        plan = self.files.with_undone(plan, self.parse(text).topology, origin, is_yaml=is_yaml)
+        plan = self.files.with_undone(plan, self.parse(text).topology, origin, text if is_yaml else None)
         assert not plan.warnings
         return plan
 
@@ -225,7 +231,7 @@ def test_a_plan_names_only_the_generations_that_it_undoes(shop):
 def test_an_edit_of_the_last_applied_file_undoes_nothing(shop):
     shop.set_port(81)
     shop.apply(shop.text())
-    shop.apply("# A comment from the web UI\n" + shop.text(), edited=True)
+    shop.apply(shop.text(), edited=True)
     assert shop.undone(with_port(82)) == []
 
 
@@ -278,15 +284,70 @@ def test_an_edit_that_a_rollback_brings_back_is_protected_again(shop):
     assert (shop.blocking(TEXT), shop.blocking(with_the_edit)) == ([2], [])
 
 
-def test_a_change_of_comments_neither_blocks_nor_hides_an_edit(shop):
+def test_a_file_that_lacks_a_comment_of_the_web_ui_would_undo_it(shop):
     shop.apply("# A comment from the web UI\n" + TEXT, edited=True)
-    assert shop.undone(with_port(82)) == []
-    shop.apply(with_port(81), edited=True)
-    shop.set_node("app", ip="10.1.0.9/24")
-    bridge = "  br0: {kind: bridge}\n"
-    shop.apply("# Another comment\n" + shop.text().replace(bridge, "") + bridge, edited=True)
-    assert shop.blocking(TEXT) == [2, 3]
+    assert shop.blocking(TEXT) == shop.blocking(with_port(82)) == [2]
+    assert shop.undone(with_port(82), is_yaml=False) == []
+    shop.set_port(81)
+    shop.apply(shop.text().replace("# Ticket 4711\n", ""), edited=True)
+    assert shop.blocking(TEXT) == [2, 3, 4]
     assert shop.blocking("# My comment\n" + shop.text()) == []
+
+
+def test_a_change_of_comments_is_a_generation_that_a_rollback_undoes(shop):
+    shop.apply("# Owned by the firewall team\n" + TEXT)
+    shop.roll_back(1)
+    shop.roll_back(1)
+    assert [entry.summary for entry in shop.store.history("shop")[1:]] == [
+        "only the text changed",
+        "to generation 1: only the text changed",
+    ]
+    assert [shop.text(number) for number in (1, 2, 3)] == [TEXT, "# Owned by the firewall team\n" + TEXT, TEXT]
+
+
+def test_the_same_text_is_no_change_even_under_another_path_or_after_a_small_write(shop):
+    shop.apply(TEXT, file="/etc/shop.yaml")
+    shop.set_port(81)
+    shop.apply(shop.text())
+    assert [entry.number for entry in shop.store.history("shop")] == [1, 2]
+
+
+def test_the_first_comment_in_a_regenerated_text_can_be_undone(shop):
+    shop.store.delete("shop")
+    shop.apply_as_json(TEXT)
+    regenerated = shop.text()
+    shop.apply("# The first comment\n" + regenerated, edited=True)
+    shop.roll_back(3)
+    assert (shop.text(4), shop.text(5)) == ("# The first comment\n" + regenerated, regenerated)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_changes_of_the_text_push_no_other_change_out_of_the_history(shop, monkeypatch, seed):
+    monkeypatch.setattr(history_rows, "MAX_GENERATIONS", 4)
+    random = Random(seed)
+    bridge = "  br0: {kind: bridge}\n"
+    seen = {}
+    changes = [1]
+    for number in range(2, 40):
+        seen[number - 1] = describe(shop, number - 1)
+        text = shop.text()
+        if random.random() < 0.85:
+            moved = text.replace(bridge, "") + bridge if random.random() < 0.2 else text
+            shop.apply(f"# Note {number}\n{moved}", edited=True)
+            continue
+        changes.append(number)
+        if random.random() < 0.5:
+            shop.set_port(number)
+        else:
+            shop.apply(f"{text}  n{number}: {{kind: namespace}}\n")
+    kept = [entry.number for entry in shop.store.history("shop")]
+    assert set(changes[-4:]) <= set(kept) and kept[-4:] == [36, 37, 38, 39] and len(kept) <= 12
+    assert [describe(shop, number) for number in kept[:-1]] == [seen[number] for number in kept[:-1]]
+
+
+def describe(shop, generation):
+    topology, sources = shop.store.document("shop", generation)
+    return shop.text(generation), topology.model_dump_json(), dict(sources)
 
 
 def test_the_origin_stays_with_its_generation_when_older_ones_expire(shop, monkeypatch):
@@ -306,6 +367,8 @@ def test_an_edit_that_overtakes_an_apply_is_not_undone(shop):
 
     store = Mock(wraps=shop.store, commit=commit_late)
     writer = TopologyWriter(store, Mock(), Mock(prepare=prepare), Mock(), Mock())
+    document = shop.parse(with_port(82))
+    find_undone = partial(shop.files.list_undone, document.topology, "file", None)
     with pytest.raises(Conflict, match=r"would undo generation 2 \(ACL web changed"):
-        writer.apply(DocumentRequest(shop.parse(with_port(82))), origin="file", overwrite=False)
+        writer.apply(DocumentRequest(document), origin="file", find_undone=find_undone)
     assert shop.text() == with_port(81)

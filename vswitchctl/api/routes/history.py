@@ -65,7 +65,7 @@ def latest_changes(
 
 @router.get("/{topology}/history")
 def history(topology: str, host: HostDep) -> tuple[GenerationView, ...]:
-    """List the last 50 generations of a topology, oldest first. This also works for a destroyed topology."""
+    """List the stored generations of a topology, oldest first. This also works for a destroyed topology."""
     return host.inventory.history(topology)
 
 

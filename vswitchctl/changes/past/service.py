@@ -44,7 +44,9 @@ class HistoryService:
                 f"topology '{name}' has no generation {generation}",
                 f"choose a generation from {numbers[0]} to {numbers[-1]}",
             )
-        wanted = {generation, generation - 1} - {0}
+        # The numbers that the history skips have changed only the text.
+        previous = max((number for number in numbers if number < generation), default=generation - 1)
+        wanted = {generation, previous} - {0}
         versions = []
         for version in past.walk_back(wanted):
             versions.append(version)

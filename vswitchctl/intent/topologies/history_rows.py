@@ -9,15 +9,18 @@ import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import pairwise
 from typing import Any
 
 from vswitchctl.intent.topologies.history import (
     MAX_GENERATIONS,
+    ONLY_TEXT,
     Form,
     Patch,
     apply_patch,
     decode_patch,
     encode_patch,
+    skip_text_change,
 )
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import GENERATION, HISTORY
@@ -39,6 +42,7 @@ class StoredHistory:
     """The stored history of a topology.
 
     `latest` is the newest version number. `rows` maps each version number to its database row, oldest first.
+    It may lack the numbers of old generations that changed only the text.
     `destroyed` is the topology's deletion time in Unix milliseconds, or 0 if the topology still exists.
     """
 
@@ -74,17 +78,19 @@ class StoredHistory:
 
     def last_text_row(self, number: int) -> Any:
         """Return the row with the last text up to a generation, or None if the topology has had none."""
-        while number in self.rows:
-            row = self.rows[number]
+        if number not in self.rows:
+            return None
+        for row in reversed(self.rows.values()):
+            if row.number > number:
+                continue
             if row.kind == "destroy":
                 break
             if _has_text(row):
                 return row
-            number -= 1
         return None
 
     def back(self, number: int) -> Patch:
-        """Return the patch that turns version `number + 1` of the topology back into version `number`."""
+        """Return the patch that turns the next stored version of the topology back into version `number`."""
         return decode_patch(self.rows[number].back)
 
     def origin(self, number: int) -> Origin | None:
@@ -94,8 +100,9 @@ class StoredHistory:
 
     def form(self, now: Form, number: int) -> Form:
         """Reconstruct the topology document of generation `number` from the latest document, `now`."""
-        for generation in range(self.latest - 1, number - 1, -1):
-            now = apply_patch(now, self.back(generation))
+        for generation in reversed(self.rows):
+            if number <= generation < self.latest:
+                now = apply_patch(now, self.back(generation))
         return now
 
 
@@ -195,11 +202,11 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
         ]
     # Append to the history, and delete the generations above the limit.
     mutations = [["generations", "insert", ["set", refs]]]
-    surplus = max(0, len(past.rows) + 1 - MAX_GENERATIONS)
-    expired = list(past.rows)[:surplus]
-    preserve_text: list[Operation] = []
-    if expired:
-        deleted, preserve_text = _expire(past, expired)
+    if step.summary.endswith(ONLY_TEXT):
+        deleted, repairs = _expire_text_change(past)
+    else:
+        deleted, repairs = _expire_oldest(past)
+    if deleted:
         mutations.append(["generations", "delete", ["set", [_uuid(row) for row in deleted]]])
     previous_row = past.rows[past.latest]  # The history is continuous, so this is the previous version.
     era = "current" if previous_row.back else "upgraded"
@@ -207,7 +214,7 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
     return [
         guard,
         *inserts,
-        *preserve_text,
+        *repairs,
         _row_operation(previous_row, GENERATION, "update", row={"back": back}),
         _row_operation(past.row, HISTORY, "update", row=columns),
         _row_operation(past.row, HISTORY, "mutate", mutations=mutations),
@@ -230,16 +237,42 @@ def record_file_operations(past: StoredHistory) -> list[Operation]:
     return [_row_operation(past.rows[past.latest], GENERATION, "update", row={"back": _newest_patch("file")})]
 
 
-def _expire(past: StoredHistory, numbers: list[int]) -> tuple[list[Any], list[Operation]]:
+def _is_text_change(row: Any) -> bool:
+    return bool(row.summary.endswith(ONLY_TEXT))
+
+
+def _expire_text_change(past: StoredHistory) -> tuple[list[Any], list[Operation]]:
+    """Return the row to delete for a further change of the text, and the operation that closes the gap.
+
+    A text stays while the next generation needs it, so that each change of the topology keeps its text.
+    """
+    text_changes = [row for row in past.rows.values() if _is_text_change(row)]
+    surplus = text_changes[: max(0, len(text_changes) + 1 - MAX_GENERATIONS)]
+    following = dict(pairwise(past.rows))
+    preceding = {later: earlier for earlier, later in following.items()}
+    for row in surplus:
+        if not _has_text(past.rows[following[row.number]]):
+            continue
+        earlier = preceding.get(row.number)
+        if earlier is None:
+            return [row], []
+        back = encode_patch(skip_text_change(past.back(row.number), past.back(earlier)))
+        return [row], [_row_operation(past.rows[earlier], GENERATION, "update", row={"back": back})]
+    return [], []
+
+
+def _expire_oldest(past: StoredHistory) -> tuple[list[Any], list[Operation]]:
     """Return the rows to delete for the oldest generations, and the operations that preserve their text.
 
     Later generations without a text of their own still need that text. Its row therefore stays and becomes
     the row of the oldest remaining generation, so that the text is neither read nor written.
     """
-    rows = [past.rows[number] for number in numbers]
-    oldest_kept = past.rows.get(numbers[-1] + 1)
-    if oldest_kept is None:
-        return rows, []
+    changes = [row for row in past.rows.values() if not _is_text_change(row)]
+    if len(changes) < MAX_GENERATIONS:
+        return [], []
+    last_expired = changes[-MAX_GENERATIONS].number
+    rows = [row for row in past.rows.values() if row.number <= last_expired]
+    oldest_kept = list(past.rows.values())[len(rows)]
     text_row = past.last_text_row(oldest_kept.number)
     if text_row is None or text_row is oldest_kept or not text_row.text_size:
         return rows, []  # No text that is still needed would be deleted.

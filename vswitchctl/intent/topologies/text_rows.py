@@ -37,6 +37,25 @@ class EncryptedText(NamedTuple):
         return self._replace(digest=INDIRECT + self.digest) if is_file_digest(self.digest) else self
 
 
+NO_TEXT: Final = EncryptedText(digest=INDIRECT)
+"""A rollback stores this to undo the first text of a topology, which would otherwise stay in force."""
+
+
+def has_digest(past: StoredHistory, generation: int, digest: str) -> bool:
+    """Check whether the last text up to a generation has a digest, however that text was applied."""
+    row = past.last_text_row(generation)
+    own_digest = "" if row is None else row.text_digest
+    return bool(digest) and own_digest.removeprefix(INDIRECT) == digest.removeprefix(INDIRECT)
+
+
+def have_same_text(past: StoredHistory, generation: int, other: int) -> bool:
+    """Check whether the last texts up to two generations are known to be equal."""
+    row = past.last_text_row(other)
+    if row is past.last_text_row(generation):
+        return True
+    return row is not None and has_digest(past, generation, row.text_digest)
+
+
 def text_operations(text: EncryptedText, generation: int, past: StoredHistory | None) -> list[Operation]:
     """Return the operations that store a text, and that delete older texts beyond the size limit.
 
@@ -46,7 +65,7 @@ def text_operations(text: EncryptedText, generation: int, past: StoredHistory | 
     row = rows.pop(generation, None)
     former_digest = "" if row is None else row.text_digest
     if is_file_digest(former_digest):
-        # The generation still counts as applied from a file if the web UI changes only a comment in it.
+        # The generation still counts as applied from a file if the web UI applies the same text.
         text = text._replace(digest=text.digest.removeprefix(INDIRECT))
     is_from_earlier_generation = bool(text.token) and not text.digest
     if text.digest == former_digest and not is_from_earlier_generation:

@@ -31,6 +31,7 @@ from vswitchctl.intent.topologies.confirmations import (
 )
 from vswitchctl.intent.topologies.freed_numbers import freed_operations
 from vswitchctl.intent.topologies.history import (
+    ONLY_TEXT,
     Form,
     adapt_patch_to_sources,
     create_patch,
@@ -59,7 +60,7 @@ from vswitchctl.intent.topologies.prepared import Prepare, Prepared
 from vswitchctl.intent.topologies.row_decoding import row_sources, sources_of
 from vswitchctl.intent.topologies.row_diff import Operation, operations, revision_guard
 from vswitchctl.intent.topologies.rows import Part
-from vswitchctl.intent.topologies.text_rows import EncryptedText, text_operations
+from vswitchctl.intent.topologies.text_rows import NO_TEXT, EncryptedText, has_digest, have_same_text, text_operations
 from vswitchctl.intent.topologies.upgrade_rows import change_as_written, upgrade_columns, with_keys_of
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import GenerationKind, Origin, Stored, Unconfirmed
@@ -83,6 +84,8 @@ class TopologyWrite:
     """The generation to replace, or 0 if the topology must be new."""
     text: EncryptedText | None = None
     """The file from which the document was parsed. A rollback uses the text of its generation instead."""
+    text_matches: int = 0
+    """A generation of which `text` is no change, although the digests may differ, as they do for two paths."""
     origin: Origin | None = None
     """The origin of a complete document. A change of a single entity is always an edit."""
     confirm: int | None = None
@@ -145,8 +148,9 @@ class WriteCommand(UserWrite):
         self._check_preconditions(before, old_generation, waiting)
         prepared = self._request.prepare(self._replica.basis(self._name))
 
-        is_new_generation = _needs_new_generation(before, prepared.after)
         past = self._replica.past(self._name)
+        changes_topology = _changes_topology(before, prepared.after)
+        is_new_generation = changes_topology or self._changes_text(past, old_generation)
         generation = next_generation(old_generation, past) if is_new_generation else old_generation
         old_revision = old_rows.columns["revision"] if old_rows is not None else 0
         written_before, written = change_as_written(before, prepared)
@@ -169,11 +173,15 @@ class WriteCommand(UserWrite):
         elif old_rows is not None:
             # No row changes, but the transaction must still fail after a concurrent write.
             transaction.append(revision_guard(old_rows))
-        if before is not None and is_new_generation:
+        if before is not None and changes_topology:
             transaction += self._follow_up_operations(tables, prepared, before, after)
         is_in_history = is_new_generation or (past is not None and past.fits(generation))
-        if self._request.text is not None and is_in_history:
-            transaction += text_operations(self._request.text, generation, past)
+        text = self._request.text
+        if text == EncryptedText() and is_new_generation and not changes_topology:
+            text = NO_TEXT
+        is_idle_rollback = self._request.rolled_back_to is not None and not is_new_generation
+        if text is not None and is_in_history and not is_idle_rollback:
+            transaction += text_operations(text, generation, past)
         if self._request.origin == "file" and past is not None and is_in_history and not is_new_generation:
             transaction += record_file_operations(past)
 
@@ -185,6 +193,17 @@ class WriteCommand(UserWrite):
             return Outcome(transaction, Written(after, row=None, revision=revision))
         row_uuid = rows.row if old_rows is None else old_rows.row
         return Outcome(transaction, Written(after, row=row_uuid, revision=revision))
+
+    def _changes_text(self, past: StoredHistory | None, generation: int) -> bool:
+        """Check whether the request gives the unchanged topology of `generation` another text."""
+        request = self._request
+        if request.text is None or past is None or not past.fits(generation):
+            return False
+        if request.rolled_back_to is not None:
+            return not have_same_text(past, generation, request.rolled_back_to)
+        if request.text_matches == generation or not request.text.digest:
+            return False
+        return not has_digest(past, generation, request.text.digest)
 
     def _build_rows(
         self,
@@ -344,11 +363,14 @@ class WriteCommand(UserWrite):
         self, change: ChangeSet, before: Stored | None, after: Stored, differences: str
     ) -> _HistoryLabel:
         """Choose the kind and the summary with which the history lists a change."""
+        is_text_change = not _changes_topology(before, after)
+        if is_text_change:
+            differences = ONLY_TEXT
         target = self._request.rolled_back_to
         if target is not None:
             prefix = unconfirmed_prefix(self._request.unconfirmed)
             return _HistoryLabel("rollback", f"{prefix}to generation {target}: {differences}")
-        if before is not None and before.topology == after.topology:
+        if before is not None and before.topology == after.topology and not is_text_change:
             if before.upgrade_keys != after.upgrade_keys:
                 return _HistoryLabel("apply", "defaults of an earlier release ended")
             return _HistoryLabel("apply", "colliding conntrack zones replaced")
@@ -369,7 +391,7 @@ def _keep_shifts(
     return _ShiftedChange(kept_shifts, change, replace(after, sources=sources))
 
 
-def _needs_new_generation(before: Stored | None, after: Stored) -> bool:
+def _changes_topology(before: Stored | None, after: Stored) -> bool:
     if before is None or before.upgrade_keys != after.upgrade_keys:
         return True
     return before.topology != after.topology or _is_renumbered(before, after)
@@ -385,10 +407,10 @@ def _is_renumbered(before: Stored, after: Stored) -> bool:
 def _amend_history(
     change: ChangeSet, before: Stored, after: Stored, past: StoredHistory | None
 ) -> list[Operation]:
-    """Return the OVSDB operations that update the history after a topology file was only rearranged.
+    """Return the OVSDB operations that update the history after only names or lines have moved.
 
-    Moving definitions within the file creates no new version of the topology. However, the latest undo patch
-    must be adjusted to the new order and line numbers.
+    That creates no generation unless the text changes too, but the latest undo patch must be adjusted to the
+    new order and locations.
     """
     previous = before.generation - 1
     if past is None or not past.fits(before.generation) or previous not in past.rows:
