@@ -11,6 +11,7 @@ from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
 from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
 
@@ -74,8 +75,11 @@ class Axis(NamedTuple):
 
 
 def print_view(view: VerifyView, *, verbose: bool) -> None:
-    for tenant in dict.fromkeys(group.tenant for group in view.groups):
-        _print_tenant(view, tenant)
+    failed_pairs = {(difference.source, difference.to) for difference in view.differences}
+    failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
+    cells_of = group_by(view.cells, lambda cell: view.groups[cell.source].tenant)
+    for tenant in dict.fromkeys(group.tenant for group in view.groups if group.is_source):
+        _print_tenant(view, tenant, cells_of.get(tenant, ()), failed_pairs)
     if view.groups:
         print_text(LEGEND)
     _print_lines(_blocked_traffic_lines(view))
@@ -122,18 +126,21 @@ def assertion_line(assertion: AssertionView) -> str:
     return f"assertion {assertion.status}: {assertion.text}{line}{assumption}"
 
 
-def _print_tenant(view: VerifyView, tenant: str) -> None:
+def _print_tenant(
+    view: VerifyView, tenant: str, own_cells: Iterable[CellView], failed_pairs: set[tuple[str, str]]
+) -> None:
     """Print the reachability matrix of one tenant.
 
     If a router connects the tenant to endpoints of another tenant, those endpoints get columns too.
     """
-    cells = {(cell.source, cell.to): cell for cell in view.cells}
-    tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
-    column_groups = tenant_groups | {to for source, to in cells if source in tenant_groups}
-    rows = _build_axis(view, tenant_groups)
-    columns = _build_axis(view, column_groups)
-    failed_pairs = {(difference.source, difference.to) for difference in view.differences}
-    failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
+    cells = {(cell.source, cell.to): cell for cell in own_cells}
+    groups = {number: group for number, group in enumerate(view.groups) if group.tenant == tenant}
+    targets = {number for number, group in groups.items() if group.is_target} | {to for _, to in cells}
+    rows = _build_axis(view, (number for number, group in groups.items() if group.is_source))
+    columns = _build_axis(view, targets)
+    if not columns:
+        print_text(f"tenant {tenant}: no router connects it to the selected endpoints")
+        return
     if len(columns) > MAX_COLUMNS:
         print_text(
             f"tenant {tenant}: the reachability matrix is too wide to print, because it has "
@@ -150,7 +157,9 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     print_table((f"tenant {tenant}", *headings.values()), map(table_row, rows))
     others = [f"{headings[column]} {column.label}" for column in columns if column not in rows]
     if others:
-        print_text(f"  endpoints of other tenants: {', '.join(others)}")
+        has_all_rows = all(group.is_source for group in groups.values())
+        label = "endpoints of other tenants" if has_all_rows else "further columns"
+        print_text(f"  {label}: {', '.join(others)}")
 
 
 def _build_axis(view: VerifyView, groups: Iterable[int]) -> list[Axis]:
@@ -176,7 +185,7 @@ def _cell_symbol(
     column: Axis,
     failed_pairs: set[tuple[str, str]],
 ) -> str:
-    if any((a, b) in failed_pairs for a in row.ends for b in column.ends):
+    if any(a in row.ends and b in column.ends for a, b in failed_pairs):
         return DIFFERS
     cell = cells.get((row.group, column.group))
     nodes = {split_end(end).node for end in row.ends | column.ends}
@@ -228,10 +237,7 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
     If two endpoints cannot communicate at all, they are listed only if an ACL is a cause. Pairs with an
     indirect way come first, because a long list is cut.
     """
-    cells = [cell for cell in view.cells if cell.selected]
-    with_indirect_way = [cell for cell in cells if _indirect_traffic(view, cell)]
-    without_indirect_way = [cell for cell in cells if not _indirect_traffic(view, cell)]
-    for cell in (*with_indirect_way, *without_indirect_way):
+    for cell in sorted(view.cells, key=lambda cell: not _indirect_traffic(view, cell)):
         yield from _cell_lines(view, cell)
 
 

@@ -199,6 +199,8 @@ def find_drops(side: SideRules, service: Ranges) -> Iterator[Drop]:
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:
             yield Drop.of(rules, bits, service)
+        if rules.is_stateful and reply_rules.is_stateful:
+            continue  # Conntrack passes the reply.
         tracked = verdicts.tracked & service
         for reply_bits in _variants(reply_rules, remote):
             if not _answered(site.replies, reply_rules, reply_bits, service, tracked):

@@ -87,6 +87,15 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
     assert api.service.verified == [VerifyRequest(topology="pair", source="red", to="b", limit=9)]
 
 
+def test_the_matrix_has_only_the_selected_rows_and_columns(cli: CommandLine, api: Served) -> None:
+    stored = Stored(pair(rule(protocol="tcp", ports=[80])), 3, {})
+    groups, cells, _ = matrix_views(stored, Expectations(stored.topology), ["b:eth0"], ["a:eth0"])
+    api.service.verify_views["pair"] = view().model_copy(update={"groups": groups, "cells": cells})
+    lines = cli.run("verify", "pair").out.splitlines()
+    assert lines[:3] == ["tenant red  1", "b:eth0      ◐", "  further columns: 1 a:eth0"]
+    assert "the topology allows traffic for 1 pair of endpoints" in lines[-1]
+
+
 @pytest.mark.parametrize("target", ["a:eth0", "b:eth0"])
 def test_only_the_selected_pairs_are_explained(cli: CommandLine, api: Served, target: str) -> None:
     stored = Stored(pair(rule(action="deny", **{"from": "10.0.0.0/8"}), rule(protocol="tcp")), 3, {})

@@ -334,7 +334,8 @@ def test_a_check_that_reaches_its_limit_never_says_holds(monkeypatch):
     ],
 )
 def test_reachable_applies_as_before_and_assertions_alone_do_not_turn_it_on(text, is_met):
-    assert any(find_unmet_expectations(Expectations(load_text(text).require()))) != is_met
+    implied = Expectations(load_text(text).require())
+    assert any(find_unmet_expectations(implied, implied.endpoints, implied.endpoints)) != is_met
 
 
 def test_the_builder_writes_assertions():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Sequence
 from typing import Final
 
 from vswitchctl.diagnostics.verification.expectations import Expectations
@@ -15,8 +15,8 @@ from vswitchctl.topology.queries.forwarding_endpoints import find_controller
 _BY_MANAGED_BRIDGES: Final = frozenset({Why.RULE, Why.NO_RULE, Why.TENANT, Why.NETWORK})
 
 
-def known_verdicts(expectations: Expectations, source: str, to: str) -> Iterator[Verdict]:
-    """Yield the verdict on each kind of traffic, as far as it holds with every controller.
+def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence[Verdict]:
+    """Return the verdict on each kind of traffic, as far as it holds with every controller.
 
     An app can rewrite a packet and move it between its bridges. If it can reach both networks, a kind of
     traffic is therefore blocked only if an endpoint's rules pass no packet of its protocol.
@@ -26,17 +26,18 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Iterator
     receiver = expectations.endpoints[to]
     bridge = sender.station.controlled_bridge or receiver.station.controlled_bridge
     if not bridge:
-        yield from verdicts
-        return
+        return verdicts
     is_near = bool(find_controller(expectations.topology, [sender.network], [receiver.network]))
     passing = NOTHING
     if is_near or expectations.pair(source, to).ways:
         passing = sender.party.outbound.possible & receiver.party.inbound.possible
     has_rules = sender.party.outbound.entries or receiver.party.inbound.entries
+    known = []
     for kind, verdict in zip(expectations.traffic, verdicts, strict=True):
         if kind.version:
             may_pass = bool(passing & services(kind.protocol, version=kind.version))
         else:  # An ACL passes only IP and ARP.
             may_pass = bool(passing) and not has_rules
         is_blocked = verdict.why is Why.ADDRESS or (verdict.why in _BY_MANAGED_BRIDGES and not may_pass)
-        yield verdict if is_blocked else Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge))
+        known.append(verdict if is_blocked else Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge)))
+    return known

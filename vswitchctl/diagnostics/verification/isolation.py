@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import permutations
-from typing import Literal, NamedTuple
+from itertools import permutations, product
+from operator import attrgetter
+from typing import Literal
 
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.document.nodes import only_network
@@ -20,6 +22,7 @@ from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reachability.connections import is_linked
 from vswitchctl.reachability.passages import passages
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.mirrors import MirrorSource, group_cross_tenant_mirrors
 from vswitchctl.topology.queries.routing import networks_of, router_of
 from vswitchctl.topology.queries.sflow import find_collecting_endpoints
@@ -29,12 +32,15 @@ TenantPair = tuple[str, str]
 UNDECIDED_WAY = "it is undecided whether an outside system passes packets between their routers or uplinks"
 
 
-class _OuterWay(NamedTuple):
-    """A way from one tenant to another through the outside of a router, which may be only a possibility."""
+@dataclass
+class _OuterWays:
+    """The ways between two tenants through the outside of a router.
 
-    tenant: str
-    other_tenant: str
-    is_certain: bool
+    `routers` has the routers of the certain ways, and is None if there is no such way.
+    """
+
+    routers: set[str] | None = None
+    has_undecided: bool = False
 
 
 @dataclass
@@ -49,6 +55,7 @@ class Isolation:
     _tested_endpoints: dict[TenantPair, set[tuple[str, str]]] = field(default_factory=dict)
     _counterexamples: dict[TenantPair, CounterexampleView] = field(default_factory=dict)
     _reported_pairs: list[TenantPair] = field(default_factory=list)
+    _outer_ways: dict[frozenset[str], _OuterWays] = field(default_factory=dict)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
         """Select the pairs of tenants for the isolation report.
@@ -84,14 +91,14 @@ class Isolation:
                 continue
             reached_tenant = self.stored.topology.networks[network].tenant
             pair = sender.tenant, reached_tenant
-            shares_router = bool(self._connecting_routers(sender.network, network))
-            is_connected = shares_router or self._is_declared_nat_path(pair, walk)
-            if reached_tenant != sender.tenant and not is_connected:
+            if reached_tenant == sender.tenant or self._share_router(sender.network, network):
+                continue
+            if not self._is_declared_nat_path(pair, walk):
                 self._counterexamples.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def _is_declared_nat_path(self, pair: TenantPair, walk: Walk) -> bool:
         """Check whether a packet passed NAT between tenants that the outside of a router surely connects."""
-        return bool(walk.translations) and _OuterWay(*pair, is_certain=True) in self._outer_routers
+        return bool(walk.translations) and self._find_outer_ways(*pair).routers is not None
 
     def lose(self, source: str) -> None:
         """Record that a packet could not be traced to its end."""
@@ -104,37 +111,52 @@ class Isolation:
             return self.expectations.endpoints[end].network
         return only_network(self.stored.topology.nodes.get(end))
 
-    def _connecting_routers(self, network: str, other_network: str) -> list[str]:
-        routers = self.stored.topology.routers
-        return [
-            name for name, router in routers.items() if {network, other_network} <= set(networks_of(router))
-        ]
+    def _share_router(self, network: str, other_network: str) -> bool:
+        routers = self.stored.topology.routers.values()
+        return any({network, other_network} <= set(networks_of(router)) for router in routers)
 
     @cached_property
-    def _outer_routers(self) -> Mapping[_OuterWay, set[str]]:
-        """Return the routers through whose outside a tenant's packet, or its reply, may reach another."""
-        expected = self.expectations
+    def _tenants_of_routers(self) -> Mapping[str, set[str]]:
+        topology = self.stored.topology
+        return {
+            name: {topology.networks[network].tenant for network in networks_of(router)}
+            for name, router in topology.routers.items()
+        }
+
+    @cached_property
+    def _representatives(self) -> Mapping[str, list[Endpoint]]:
+        """Return one endpoint of each class, by tenant."""
+        return group_by((members[0] for members in self.expectations.classes), attrgetter("tenant"))
+
+    def _find_outer_ways(self, tenant: str, other_tenant: str) -> _OuterWays:
+        """Return how a packet of either tenant may reach the other, to which its reply then goes back."""
+        key = frozenset((tenant, other_tenant))
+        if key not in self._outer_ways:
+            found = _OuterWays()
+            ours, theirs = (self._representatives.get(name, ()) for name in (tenant, other_tenant))
+            for a, b in (*product(ours, theirs), *product(theirs, ours)):
+                self._add_outer_ways(a, b, found)
+            self._outer_ways[key] = found
+        return self._outer_ways[key]
+
+    def _add_outer_ways(self, a: Endpoint, b: Endpoint, found: _OuterWays) -> None:
         routers = router_of(self.stored.topology)
-        routers_by_way: dict[_OuterWay, set[str]] = {}
-        for a, b in permutations((members[0] for members in expected.classes), 2):
-            names = {routers[end.network] for end in (a, b) if end.network in routers}
-            known = routers_by_way.get(_OuterWay(a.tenant, b.tenant, is_certain=True))
-            if a.tenant == b.tenant or (known is not None and names <= known):
+        names = {routers[end.network] for end in (a, b) if end.network in routers}
+        if found.routers is not None and names <= found.routers:
+            return
+        # If the file gives a sender no way off its LAN, the assumption about uplinks covers the rest.
+        routes = a.party.routes
+        may_leave = a.network in routers or routes.by_gateway or routes.by_others
+        for way in self.expectations.pair(a.end, b.end).ways:
+            passes_outside = may_leave if way.is_relayed else way.targets
+            if not passes_outside or not is_linked(a.party, b.party, way):
                 continue
-            pair = expected.pair(a.end, b.end)
-            # If the file gives a sender no way off its LAN, the assumption about uplinks covers the rest.
-            routes = a.party.routes
-            may_leave = a.network in routers or routes.by_gateway or routes.by_others
-            for way in pair.ways:
-                passes_outside = may_leave if way.is_relayed else way.targets
-                if not passes_outside or not is_linked(a.party, b.party, way):
-                    continue
-                if any(passages(a.party, b.party, way)):
-                    # The packet goes from one tenant to the other, and its reply goes back.
-                    for tenant, other in ((a.tenant, b.tenant), (b.tenant, a.tenant)):
-                        outer_way = _OuterWay(tenant, other, way.is_certain)
-                        routers_by_way.setdefault(outer_way, set()).update(names)
-        return routers_by_way
+            if not any(passages(a.party, b.party, way)):
+                continue
+            if way.is_certain:
+                found.routers = names.union(found.routers or ())
+            else:
+                found.has_undecided = True
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
         path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
@@ -181,18 +203,14 @@ class Isolation:
     def _view(
         self, tenant: str, other_tenant: str, exposed: int, copies: Sequence[str] = (), unknown: str = ""
     ) -> IsolationView:
-        networks = self.stored.topology.networks
-        routers = [
-            name
-            for name, router in self.stored.topology.routers.items()
-            if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
-        ]
-        if not routers:
-            routers = sorted(self._outer_routers.get(_OuterWay(tenant, other_tenant, is_certain=True), ()))
-        if _OuterWay(tenant, other_tenant, is_certain=False) in self._outer_routers:
+        pair = {tenant, other_tenant}
+        routers = [name for name, tenants in self._tenants_of_routers.items() if pair <= tenants]
+        outer = self._find_outer_ways(tenant, other_tenant)
+        routers = routers or sorted(outer.routers or ())
+        if outer.has_undecided:
             unknown = unknown or UNDECIDED_WAY
         counterexample = self._counterexamples.get((tenant, other_tenant))
-        has_endpoints = any(endpoint.tenant == tenant for endpoint in self.expectations.endpoints.values())
+        has_endpoints = tenant in self._representatives
         traced = self._traced_counts.get(tenant, 0)
         incomplete = self._incomplete_counts.get(tenant, 0)
         is_proven = (traced or not has_endpoints) and not (incomplete or exposed or unknown)

@@ -185,7 +185,7 @@ class VerifyService:
         )
         sources = select_endpoints(expectations, request.source)
         targets = select_endpoints(expectations, request.to)
-        for _ in _at_intervals(_predict(expectations, [*sources, *targets])):
+        for _ in _at_intervals(_predict(expectations, sources, targets)):
             yield VerifyProgress(done=0, total=0)
         sample = choose_sample(expectations, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
@@ -215,7 +215,7 @@ class VerifyService:
             groups=groups,
             cells=cells,
             differences=(
-                *expectation_views(stored, expectations, set(sources), set(targets)),
+                *expectation_views(stored, expectations, sources, targets),
                 *proof.differences,
             ),
             isolation=proof.isolation.views(exposed, unknowns[0].reason if unknowns else ""),
@@ -385,8 +385,9 @@ class _Proof:
 
     def _select_nat_paths(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
+        senders, receivers = set(sources), set(targets)
         nat_paths = find_nat_paths(self._expectations)
-        self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
+        self.outside = [path for path in nat_paths if path.end in (receivers if path.incoming else senders)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
                 f"the verify command checks at most {MAX_OUTSIDE_PATHS} NAT paths, inbound and "
@@ -794,10 +795,9 @@ class _Proof:
         return None
 
 
-def _predict(expectations: Expectations, ends: Iterable[str]) -> Iterator[None]:
+def _predict(expectations: Expectations, sources: Iterable[str], targets: Iterable[str]) -> Iterator[None]:
     """Compute the verdicts between the classes of some endpoints in advance, and yield after each pair."""
-    classes = sorted({expectations.class_of[end] for end in ends})
-    for source, to in product(classes, repeat=2):
+    for source, to in product(expectations.by_class(sources), expectations.by_class(targets)):
         expectations.of_classes(source, to)
         yield
 

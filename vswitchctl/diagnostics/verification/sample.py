@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict, deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, islice, product
@@ -86,35 +86,13 @@ def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
 
 
 def _count_packets(expectations: Expectations, sources: Sequence[str], targets: Sequence[str]) -> int:
-    """Count the packets that would be traced without sampling.
-
-    The function multiplies the sizes of endpoint groups instead of visiting each endpoint pair.
-    """
-    class_of = expectations.class_of
-    source_counts = Counter(class_of[end] for end in sources)
-    target_counts = Counter(class_of[end] for end in targets)
-    same_node_pairs = _count_same_node_pairs(expectations, sources, targets)
+    """Count the packets that would be traced without sampling, from the sizes of the endpoint groups."""
     total = 0
-    for source_class, source_count in source_counts.items():
-        for target_class, target_count in target_counts.items():
-            pair_count = source_count * target_count - same_node_pairs[source_class, target_class]
-            verdicts = expectations.of_classes(source_class, target_class) or ()
-            total += pair_count * len(_traceable_traffic(verdicts))
+    by_class = (expectations.by_class(ends).items() for ends in (sources, targets))
+    for (a, senders), (b, receivers) in product(*by_class):
+        kinds = _traceable_traffic(expectations.of_classes(a, b) or ())
+        total += len(kinds) * expectations.count(senders, receivers)
     return total
-
-
-def _count_same_node_pairs(
-    expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
-) -> Counter[tuple[int, int]]:
-    """Count the endpoint pairs within one node, which are not tested, by source class and target class."""
-    target_counts_by_node = defaultdict[str, Counter[int]](Counter)
-    for end in targets:
-        target_counts_by_node[expectations.endpoints[end].node][expectations.class_of[end]] += 1
-    pair_counts = Counter[tuple[int, int]]()
-    for end in sources:
-        for target_class, count in target_counts_by_node[expectations.endpoints[end].node].items():
-            pair_counts[expectations.class_of[end], target_class] += count
-    return pair_counts
 
 
 def _packets_for_pairs(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence, Set
-from itertools import permutations
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
@@ -11,6 +11,7 @@ from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import Verdict, Why, deciding_entity, explain_verdict
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.traffic_classes import Traffic, Way
 
 
@@ -27,15 +28,10 @@ class UnmetExpectation(NamedTuple):
     traffic: int
 
 
-class _Examples(NamedTuple):
-    """The indexes of one blocked and one allowed kind of traffic. An index is None if there is no match."""
-
-    blocked: int | None
-    allowed: int | None
-
-
-def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpectation]:
-    """Yield the endpoint pairs that violate the `expect` section of the topology file.
+def find_unmet_expectations(
+    expectations: Expectations, sources: Iterable[str], targets: Iterable[str]
+) -> Iterator[UnmetExpectation]:
+    """Yield the pairs of a source and a target that violate the `expect` section of the topology file.
 
     Endpoints that the section lists together must reach each other in every IP version that both use. Without
     a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Traffic
@@ -44,27 +40,28 @@ def find_unmet_expectations(expectations: Expectations) -> Iterator[UnmetExpecta
     expect = expectations.topology.expect
     if expect is None or not expect.checks_groups:
         return
-    expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
-    examples_by_classes: dict[tuple[int, int], _Examples] = {}
-    for a, b in expectations.pairs():
-        source = expectations.endpoints[a]
-        to = expectations.endpoints[b]
-        if expectations.site.ways.leaves_into(source.network, to.network):
-            continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
-        classes = expectations.class_of[a], expectations.class_of[b]
-        if classes not in examples_by_classes:
-            verdicts = list(known_verdicts(expectations, a, b))
-            examples_by_classes[classes] = _find_examples(expectations, verdicts)
-        examples = examples_by_classes[classes]
-        should_reach = (a, b) in expected_pairs
-        counterexample = examples.blocked if should_reach else examples.allowed
-        if counterexample is not None:
-            yield UnmetExpectation(source=a, to=b, expected=should_reach, traffic=counterexample)
-
-
-def _find_examples(expectations: Expectations, verdicts: Sequence[Verdict]) -> _Examples:
-    allowed = _find_allowed(expectations.traffic, verdicts)
-    return _Examples(blocked=_find_blocked(expectations.traffic, verdicts), allowed=allowed)
+    endpoints = expectations.endpoints
+    # An endpoint is in at most one group, which `check_expectations` ensures.
+    group_of = {end: number for number, group in enumerate(expect.reachable) for end in group}
+    for (a, senders), (b, receivers) in product(
+        expectations.by_class(sources).items(), expectations.by_class(targets).items()
+    ):
+        pair = next(expectations.pairs_of(a, b), None)
+        if pair is None or expectations.site.ways.leaves_into(*(endpoints[end].network for end in pair)):
+            continue
+        verdicts = known_verdicts(expectations, *pair)
+        blocked = _find_blocked(expectations.traffic, verdicts)
+        allowed = _find_allowed(expectations.traffic, verdicts)
+        by_group = group_by(receivers, group_of.get)
+        for group, members in group_by(senders, group_of.get).items():
+            for other_group, others in by_group.items():
+                should_reach = group is not None and group == other_group
+                counterexample = blocked if should_reach else allowed
+                if counterexample is None:
+                    continue
+                for source, to in product(members, others):
+                    if endpoints[source].node != endpoints[to].node:
+                        yield UnmetExpectation(source, to, should_reach, counterexample)
 
 
 def _find_allowed(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int | None:
@@ -107,33 +104,51 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 def matrix_views(
     stored: Stored, expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Build the API's table of the traffic that is allowed between groups of endpoints.
+    """Build the API's table of the traffic that is allowed from the sources to the targets.
 
     The table omits traffic between different tenants unless a router connects them.
     """
+    senders = expectations.by_class(sources)
+    receivers = expectations.by_class(targets)
     shown = {*sources, *targets}
-    members = [
-        tuple(endpoint.end for endpoint in group if endpoint.end in shown) for group in expectations.classes
-    ]
-    shown_classes = [number for number, ends in enumerate(members) if ends]
+    index_of = {number: index for index, number in enumerate(sorted({*senders, *receivers}))}
     groups = []
-    for number in shown_classes:
-        representative = expectations.classes[number][0]
+    for number in index_of:
+        members = expectations.classes[number]
         groups.append(
             EndpointsView(
-                members=members[number],
-                tenant=representative.tenant,
-                network=representative.network,
-                acls=representative.station.acls,
+                members=tuple(endpoint.end for endpoint in members if endpoint.end in shown),
+                tenant=members[0].tenant,
+                network=members[0].network,
+                acls=members[0].station.acls,
+                is_source=number in senders,
+                is_target=number in receivers,
             )
         )
-    source_classes = {expectations.class_of[end] for end in sources}
-    target_classes = {expectations.class_of[end] for end in targets}
-    return (
-        tuple(groups),
-        tuple(_build_cells(stored, expectations, shown_classes, source_classes, target_classes)),
-        tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic),
-    )
+    cells = []
+    for a, b in product(sorted(senders), sorted(receivers)):
+        pair = next(expectations.pairs_of(a, b), None)
+        if pair is None:
+            continue
+        verdicts = known_verdicts(expectations, *pair)
+        distinct = set(verdicts)
+        if all(verdict.why in UNCONNECTED_REASONS for verdict in distinct):
+            continue
+        decisions = {verdict: decided_by(stored, expectations, pair, verdict) for verdict in distinct}
+        reasons, lines = zip(*map(decisions.__getitem__, verdicts), strict=True)
+        cells.append(
+            CellView(
+                source=index_of[a],
+                to=index_of[b],
+                pairs=expectations.count(senders[a], receivers[b]),
+                reaches=tuple(verdict.reaches for verdict in verdicts),
+                why=tuple(verdict.why for verdict in verdicts),
+                reasons=reasons,
+                sources=lines,
+            )
+        )
+    traffic = tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic)
+    return tuple(groups), tuple(cells), traffic
 
 
 def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
@@ -155,34 +170,6 @@ def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
     )
 
 
-def _build_cells(
-    stored: Stored,
-    expectations: Expectations,
-    shown_classes: Sequence[int],
-    source_classes: Set[int],
-    target_classes: Set[int],
-) -> Iterator[CellView]:
-    for row, source_class in enumerate(shown_classes):
-        for column, target_class in enumerate(shown_classes):
-            pair = next(expectations.pairs_of(source_class, target_class), None)
-            if pair is None:
-                continue
-            verdicts = list(known_verdicts(expectations, *pair))
-            if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
-                continue
-            decisions = [decided_by(stored, expectations, pair, verdict) for verdict in verdicts]
-            yield CellView(
-                source=row,
-                to=column,
-                pairs=expectations.count(source_class, target_class),
-                reaches=tuple(verdict.reaches for verdict in verdicts),
-                why=tuple(verdict.why.value for verdict in verdicts),
-                reasons=tuple(reason for reason, _ in decisions),
-                sources=tuple(line for _, line in decisions),
-                selected=source_class in source_classes and target_class in target_classes,
-            )
-
-
 def decided_by(
     stored: Stored, expectations: Expectations, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
@@ -195,30 +182,30 @@ def decided_by(
 
 
 def expectation_views(
-    stored: Stored, expectations: Expectations, sources: Collection[str], targets: Collection[str]
+    stored: Stored, expectations: Expectations, sources: Iterable[str], targets: Iterable[str]
 ) -> Iterator[DifferenceView]:
     """Report where a topology file's `expect` section contradicts the file's networks and ACLs.
 
     VMs that joined a network through libvirt are ignored, because the file does not declare them.
     """
-    declared = stored.declared.endpoints().keys()
-    for unmet in find_unmet_expectations(expectations):
-        if unmet.source in (declared & sources) and unmet.to in (declared & targets):
-            pair = unmet.source, unmet.to
-            verdict = expectations.verdicts(*pair)[unmet.traffic]
-            reason, line = decided_by(stored, expectations, pair, verdict)
-            yield DifferenceView(
-                source=unmet.source,
-                to=unmet.to,
-                traffic=expectations.traffic[unmet.traffic].text,
-                expected=verdict.reaches,
-                reason=reason,
-                line=line,
-                shown_by="expect",
-                found=(
-                    "according to the key `expect` in the topology, the source must be able to reach the "
-                    "destination"
-                )
-                if unmet.expected
-                else "the topology's key `expect` says that the two endpoints exchange no traffic",
+    declared = stored.declared.endpoints()
+    selected = (filter(declared.__contains__, ends) for ends in (sources, targets))
+    for unmet in sorted(find_unmet_expectations(expectations, *selected)):
+        pair = unmet.source, unmet.to
+        verdict = expectations.verdicts(*pair)[unmet.traffic]
+        reason, line = decided_by(stored, expectations, pair, verdict)
+        yield DifferenceView(
+            source=unmet.source,
+            to=unmet.to,
+            traffic=expectations.traffic[unmet.traffic].text,
+            expected=verdict.reaches,
+            reason=reason,
+            line=line,
+            shown_by="expect",
+            found=(
+                "according to the key `expect` in the topology, the source must be able to reach the "
+                "destination"
             )
+            if unmet.expected
+            else "the topology's key `expect` says that the two endpoints exchange no traffic",
+        )

@@ -57,6 +57,8 @@ class EndpointsView(View):
     tenant: str
     network: str
     acls: tuple[str, ...]
+    is_source: bool = Field(True, description="False if `from` excludes the group, so that it has no row.")
+    is_target: bool = Field(True, description="False if `to` excludes the group, so that it has no column.")
 
 
 class CellView(View):
@@ -93,10 +95,7 @@ class CellView(View):
             "The format is 'file:line'."
         )
     )
-    selected: bool = Field(
-        True,
-        description="False if the request's `source` or `to` excludes the cell, so that it was not traced.",
-    )
+    selected: bool = Field(True, description="Always true, because only the selected cells are listed.")
 
 
 class DifferenceView(View):

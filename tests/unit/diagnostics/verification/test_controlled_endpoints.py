@@ -47,7 +47,8 @@ def why(source: str, to: str, name: str = "icmp", site: str = SITE) -> Why:
 
 def unmet_pairs(text: str) -> list[tuple[str, str]]:
     expectations = Expectations(load_text(text).require())
-    return [(unmet.source, unmet.to) for unmet in find_unmet_expectations(expectations)]
+    ends = expectations.endpoints
+    return sorted((unmet.source, unmet.to) for unmet in find_unmet_expectations(expectations, ends, ends))
 
 
 def test_connected_bridges_share_their_border() -> None:
