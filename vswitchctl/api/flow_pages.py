@@ -6,19 +6,20 @@ The list is either paginated host by host, or merged by a sort key such as the p
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, islice
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from fastapi import Request
 
 from vswitchctl.api.fan_out import Missing, is_of_one, outcome, peers_of, question_of, settled
 from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, invalid_cursor_error
+from vswitchctl.api.readings import MAX_ITEMS, READINGS, Reading
 from vswitchctl.cluster.daemons.api_errors import Reply
-from vswitchctl.errors import RetryableError
+from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort
 from vswitchctl.model.views.flows import FlowView
@@ -31,6 +32,10 @@ SORT_KEYS: dict[FlowSort, Callable[[FlowView], float]] = {
 }
 """The key function for each sort order, used to merge the sorted flow lists of several hosts."""
 
+FLOW_READING_ITEMS = MAX_ITEMS // 8
+"""A reading of flows stays encoded and uncounted, so it counts as this many items."""
+
+Source = TypeVar("Source")
 
 LocalFlowReader = Callable[[FlowQuery], Iterator[FlowView]]
 
@@ -78,6 +83,32 @@ def merged(streams: Sequence[Iterator[FlowView]], sort: FlowSort) -> Iterator[Fl
     return chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
 
 
+def fill_page(
+    sources: Iterable[Source],
+    first_parts: Mapping[Source, Flows],
+    read: Callable[[Source, int], Flows],
+    size: int,
+) -> tuple[list[FlowView], tuple[Source, str] | None]:
+    """Fill a page from hosts or queries in turn. `read` gets a limit, and `first_parts` were read beforehand.
+
+    Also return the source at which the next page begins, with its cursor, which is empty for its beginning.
+    """
+    page: list[FlowView] = []
+    for source in sources:
+        room = size - len(page)
+        part = first_parts.get(source) or read(source, max(room, 1))
+        views = list(part.views)
+        if views and not room:
+            return page, (source, "")
+        if len(views) > room:  # Cutting the part short would make its cursor wrong.
+            part = read(source, room)
+            views = list(part.views)
+        page += views
+        if part.cursor is not None:
+            return page, (source, part.cursor)
+    return page, None
+
+
 class _FlowFanOut:
     """Runs one flow query on all hosts and combines the results."""
 
@@ -85,6 +116,7 @@ class _FlowFanOut:
         self, request: Request, read_local: LocalFlowReader, query: FlowQuery, after: Cursor | None
     ) -> None:
         self._peers = peers_of(request)
+        self._request = request
         self._read_local = read_local
         self._after = after
         self._query = query
@@ -110,10 +142,9 @@ class _FlowFanOut:
         return settled(flows_or_errors, self._peers.host)
 
     def flows(self) -> Flows:
-        flows_by_host, missing = self._read_all_hosts()
         if self._paged:
-            page, cursor = self._fill_page(flows_by_host)
-            return Flows(iter(page), cursor, missing)
+            return self._read_page()
+        flows_by_host, missing = self._read_all_hosts()
         views = merged([part.views for part in flows_by_host.values()], self._query.sort)
         return Flows(islice(views, self._query.limit), None, missing)
 
@@ -148,43 +179,47 @@ class _FlowFanOut:
         query = replace(self._query, limit=limit, after=place)
         if not self._paged or limit is None:
             return Flows(self._read_local(query))
-        views = list(self._read_local(replace(query, limit=limit + 1)))
-        has_more = len(views) > limit
-        cursor = cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
-        return Flows(iter(views[:limit]), cursor)
-
-    def _fill_page(self, flows_by_host: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
-        """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
-        page_size = self._query.limit or 0  # A paginated query always has a limit.
-        page: list[FlowView] = []
-        for host, part in flows_by_host.items():
-            views = list(part.views)
-            cursor = part.cursor
-            remaining = page_size - len(page)
-            if len(views) > remaining:
-                views, cursor = self._query_again(host, remaining)
-            page += views
-            if cursor is not None:
-                return page, cursor
-        return page, None
-
-    def _query_again(self, host: str, limit: int) -> tuple[list[FlowView], str | None]:
-        """Query a host again for fewer flows, so that they fit on the current page.
-
-        The first reply cannot simply be cut short, because its next-page cursor would be wrong.
-        """
-        if limit == 0:
-            return [], cursor_of(host, None)
-        if host == self._peers.host:
-            part = self._read_local_flows(limit)
+        if place is None:  # Many clients want only the first page, which needs little memory.
+            reading = Reading.of(([], self._read_local(replace(query, limit=limit + 1))), 0)
         else:
-            try:
-                replies = self._peers.ask_all(self._request_for(host, limit), [host])
-                part = self._parse_reply(host, replies[host])
-            except RetryableError:
-                # The host is unreachable, so return a short page. The request for the next page tries again.
-                return [], cursor_of(host, None)
-        return list(part.views), part.cursor
+            query = replace(query, limit=None)
+            kept = READINGS.take(self._request, query)
+            reading = kept or Reading.of(([], self._read_local(query)), FLOW_READING_ITEMS)
+        read_ahead, unread = reading.content
+        views = list(islice(chain(read_ahead, unread), limit + 1))
+        if len(views) <= limit:
+            return Flows(iter(views))
+        last_place = views[limit - 1].place
+        if place is not None:
+            rest = reading._replace(content=(views[limit:], unread))
+            READINGS.keep(self._request, replace(query, after=last_place), rest)
+        return Flows(iter(views[:limit]), cursor_of(self._peers.host, last_place))
+
+    def _read_page(self) -> Flows:
+        """Fill one page. The first page asks all hosts, and a later one only those that it needs."""
+        if self._after is None:
+            first_parts, missing = self._read_all_hosts()
+            hosts = list(first_parts)
+        else:
+            first_parts, missing = {}, {}
+            known = {self._peers.host, *(() if self._is_single_host else self._peers.known())}
+            hosts = sorted(host for host in known if host >= self._after.host)
+        outcomes: dict[str, Flows | VswitchctlError] = dict(first_parts)
+
+        def read(host: str, limit: int) -> Flows:
+            part = outcomes[host] = outcome(partial(self._read_host, host, limit))
+            return part if isinstance(part, Flows) else Flows(iter(()))
+
+        page, last = fill_page(hosts, first_parts, read, self._query.limit or 0)
+        if outcomes:
+            missing |= settled(outcomes, self._peers.host)[1]
+        cursor = None if last is None else last[1] or cursor_of(last[0], None)
+        return Flows(iter(page), cursor, missing)
+
+    def _read_host(self, host: str, limit: int) -> Flows:
+        if host == self._peers.host:
+            return self._read_local_flows(limit)
+        return self._parse_reply(host, self._peers.ask_all(self._request_for(host, limit), [host])[host])
 
     def _parse_reply(self, host: str, reply: Future[Reply]) -> Flows:
         """Wait for another host's reply, and return the flows in the reply."""

@@ -13,7 +13,15 @@ from itertools import islice
 from fastapi import Request
 
 from vswitchctl.api.fan_out import Missing
-from vswitchctl.api.flow_pages import Flows, LocalFlowReader, flows_of_hosts, is_paged, merged, place_of
+from vswitchctl.api.flow_pages import (
+    Flows,
+    LocalFlowReader,
+    fill_page,
+    flows_of_hosts,
+    is_paged,
+    merged,
+    place_of,
+)
 from vswitchctl.api.pagination import decoded, encoded, invalid_cursor_error
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.flow_query import FlowQuery
@@ -53,38 +61,26 @@ def flows_of_queries(
     if not 0 <= start < len(queries):
         raise invalid_cursor_error()
 
-    def read(number: int) -> Flows:
-        is_resumed = number == start and start_cursor
-        return _flows_after(request, read_local, queries[number], start_cursor if is_resumed else None)
-
-    # The queries run together, so that they measure rates in the same window.
-    numbers = range(start, len(queries))
-    with ThreadPoolExecutor(len(numbers), thread_name_prefix="flows") as pool:
-        parts = list(pool.map(read, numbers))
     missing: Missing = {}
-    for part in parts:
-        missing |= part.missing
+
+    def read(number: int, limit: int | None = first.limit) -> Flows:
+        after = start_cursor if number == start and start_cursor else None
+        part = _flows_after(request, read_local, replace(queries[number], limit=limit), after)
+        missing.update(part.missing)
+        return part
+
+    numbers = range(start, len(queries))
+    parts: dict[int, Flows] = {}
+    if cursor is None or not is_paged(first):
+        # The queries run together, so that they measure rates in the same window.
+        with ThreadPoolExecutor(len(numbers), thread_name_prefix="flows") as pool:
+            parts = dict(zip(numbers, pool.map(read, numbers), strict=True))
     if not is_paged(first):
-        views = merged([part.views for part in parts], first.sort)
+        views = merged([part.views for part in parts.values()], first.sort)
         may_overlap = any(query.port != first.port for query in queries)
         return Flows(islice(_distinct(views) if may_overlap else views, first.limit), None, missing)
-
-    # A page lists the flows query by query.
-    page: list[FlowView] = []
-    for number, part in zip(numbers, parts, strict=True):
-        room = (first.limit or 0) - len(page)
-        found = list(part.views)
-        next_cursor = part.cursor
-        if found and not room:
-            found, next_cursor = [], ""
-        elif len(found) > room:
-            # Cutting the reply short would make its cursor wrong.
-            shorter = flows_of_hosts(request, read_local, replace(queries[number], limit=room), None)
-            found, next_cursor = list(shorter.views), shorter.cursor
-        page += found
-        if next_cursor is not None:
-            return Flows(_distinct(page), encoded([number, next_cursor]), missing)
-    return Flows(_distinct(page), None, missing)
+    page, last = fill_page(numbers, parts, read, first.limit or 0)
+    return Flows(_distinct(page), None if last is None else encoded(last), missing)
 
 
 def _flows_after(

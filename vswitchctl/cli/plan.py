@@ -30,6 +30,7 @@ from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.cli.warning_text import accepted_lines, new_warnings, plan_notes
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.control_characters import escape_line
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
@@ -133,21 +134,19 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
 
     Each row gives the reason for the change and the related line of the topology file.
     """
-    from rich.table import Table
+    from rich.segment import Segments
     from rich.text import Text
 
-    for kind in dict.fromkeys(change.kind for change in changes):
-        table = Table(box=None, show_header=False, pad_edge=False, padding=(0, 2, 0, 0))
-        table.add_column(width=3)
-        table.add_column(overflow="fold")
-        table.add_column(overflow="fold")
-        of_kind = [change for change in changes if change.kind == kind]
+    from vswitchctl.cli.common.table_layout import lay_out
+
+    for kind, of_kind in group_by(changes, lambda change: change.kind).items():
+        rows = []
         for change in of_kind:
             mark, style = MARKS[change.action]
             label = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
-            table.add_row(Text(f"  {mark}", style=style), label, _format_reason(change))
+            rows.append((Text(f"  {mark}", style=style), label, _format_reason(change)))
         terminal.print(Text(kind, style="bold"))
-        terminal.print(table)
+        terminal.print(Segments(lay_out(terminal, rows)), crop=False)
 
 
 def _declared_lines(view: PlanView, verbose: bool) -> Iterator[Line]:

@@ -83,7 +83,7 @@ def test_views_of_one_name_are_each_given_once(keys: list[tuple[str, int]], limi
         AclRuleView(
             topology="t", acl=acl, number=number, direction="in", action="deny", words="any", packets=place
         )
-        for place, (acl, number) in enumerate(keys)
+        for place, (acl, number) in enumerate(sorted(keys))
     ]
     found, cursor = page_of(views, ["topology", "acl", "number"], Page(limit, None))
     while cursor is not None:

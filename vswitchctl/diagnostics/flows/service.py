@@ -26,6 +26,7 @@ from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.runtime.bridge_requests import ask_bridges
 from vswitchctl.runtime.memo import same
 
 _NO_DRIFT: Drift = ""
@@ -116,7 +117,7 @@ class FlowService:
         among: Container[FlowPlace] | None,
     ) -> Iterator[FoundFlow]:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
-        dumps = {bridge: self._reads(bridge) for bridge in bridges} if query.source != "desired" else {}
+        dumps = ask_bridges(self._reads, bridges) if query.source != "desired" else {}
 
         def flows_with_drift(bridge: str) -> Iterator[tuple[CountedFlow, Drift]]:
             owners = selection.owners(bridge)

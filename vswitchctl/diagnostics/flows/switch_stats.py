@@ -22,6 +22,7 @@ from vswitchctl.model.views.switch_stats import (
 )
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.bridge_requests import ask_bridges
 
 
 class SwitchStatsService:
@@ -33,8 +34,10 @@ class SwitchStatsService:
 
     def groups(self, bridge: str | None = None) -> tuple[FlowGroupView, ...]:
         views = []
-        for name, topology in _select(self._names(), bridge):
-            for group in self._loop.at(name).openflow.groups(name):
+        topologies = _select(self._names(), bridge)
+        replies = ask_bridges(lambda name: self._loop.at(name).openflow.groups(name), topologies)
+        for name, topology in topologies.items():
+            for group in replies[name]:
                 view = FlowGroupView(
                     topology=topology,
                     bridge=name,
@@ -50,16 +53,18 @@ class SwitchStatsService:
     def ports(self, bridge: str | None = None) -> tuple[PortCountersView, ...]:
         names = self._names()
         views = []
-        for name, topology in _select(names, bridge):
-            down = self._loop.at(name).openflow.ask(name, read_down_ports)
-            for number, counts in self._loop.at(name).openflow.counters(name, ()).ports.items():
+        topologies = _select(names, bridge)
+        down = ask_bridges(lambda name: self._loop.at(name).openflow.ask(name, read_down_ports), topologies)
+        counters = ask_bridges(lambda name: self._loop.at(name).openflow.counters(name, ()), topologies)
+        for name, topology in topologies.items():
+            for number, counts in counters[name].ports.items():
                 view = PortCountersView(
                     topology=topology,
                     bridge=name,
                     number=number,
                     device=names.port_names.get((name, number), ""),
                     peer=names.port_peers.get((name, number), ""),
-                    down=number in down,
+                    down=number in down[name],
                     **counts._asdict(),
                 )
                 views.append(view)
@@ -90,10 +95,10 @@ class SwitchStatsService:
         return read(lambda channel: read_stats(channel, kind, numbers))
 
 
-def _select(names: HostNames, bridge: str | None) -> list[tuple[str, str]]:
+def _select(names: HostNames, bridge: str | None) -> dict[str, str]:
     """Return the given bridge, or else all bridges, each with its topology."""
     bridges = sorted(names.bridges) if bridge is None else [bridge]
-    return [(name, names.bridge(name).owner.topology) for name in bridges]
+    return {name: names.bridge(name).owner.topology for name in bridges}
 
 
 def _bucket_view(bucket: Bucket) -> BucketView:

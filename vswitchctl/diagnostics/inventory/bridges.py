@@ -12,6 +12,7 @@ from vswitchctl.model.group import GroupTable
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.pipeline.app import is_third_party
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.bridge_requests import ask_bridges
 
 
 def ovs_bridge_views(loop: LoopHandle, topology: str | None = None) -> Iterator[BridgeView]:
@@ -20,9 +21,13 @@ def ovs_bridge_views(loop: LoopHandle, topology: str | None = None) -> Iterator[
     desired = last_pass.desired
     states = Statuses(last_pass)
     ports = Counter(key.bridge for key in desired.ovs.ports)
-    for name, bridge in sorted(desired.ovs.bridges.items()):
-        if topology not in (None, bridge.owner.topology):
-            continue
+    bridges = {
+        name: bridge
+        for name, bridge in sorted(desired.ovs.bridges.items())
+        if topology in (None, bridge.owner.topology)
+    }
+    counts = ask_bridges(lambda name: _read_counts(loop, name, desired.groups.get(name, {})), bridges)
+    for name, bridge in bridges.items():
         status, reason = states.of(bridge.owner)
         view = BridgeView(
             name=name,
@@ -35,7 +40,7 @@ def ovs_bridge_views(loop: LoopHandle, topology: str | None = None) -> Iterator[
             status=status,
             reason=reason,
         )
-        yield view.model_copy(update=_read_counts(loop, name, desired.groups.get(name, {})))
+        yield view.model_copy(update=counts[name])
 
 
 def _third_party_apps(flows: PartedTable) -> tuple[str, ...]:

@@ -32,6 +32,7 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.connections import MacQuery, MacView
 from vswitchctl.model.views.health import Health
+from vswitchctl.runtime.bridge_requests import ask_bridges
 
 _UPLINK_FAULTS = {
     LinkState.NO_CARRIER: "uplink {name} of {place} has no carrier",
@@ -67,8 +68,7 @@ def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
     names = sources.read_names()
     macs = Macs(names, MacQuery())
     views: list[MacView] = []
-    for bridge in macs.bridges:
-        flows = sources.mac_table.learned_flows(bridge)
+    for bridge, flows in ask_bridges(sources.mac_table.learned_flows, macs.bridges).items():
         flows_without_echoes = discard_echoes(sources.loop.at(bridge), names, macs, bridge, flows)
         views += macs.learned(bridge, flows_without_echoes)
     views.sort(key=attrgetter("topology", "network", "mac", "bridge", "port"))

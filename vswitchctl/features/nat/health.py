@@ -29,6 +29,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.runtime.bridge_requests import ask_bridges
 from vswitchctl.runtime.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)
@@ -182,8 +183,9 @@ class NatObserver:
         No counters are read if no router uses source NAT.
         """
         names = sorted(bridges) if any(source_nat_routers(intent)) else ()
-        counts = [self._sources.loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in names]
-        return self._exhausted_ports(intent, counts)
+        loop = self._sources.loop
+        counts = ask_bridges(lambda name: loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}), names)
+        return self._exhausted_ports(intent, list(counts.values()))
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
