@@ -36,7 +36,7 @@ from vswitchctl.pipeline.actions import (
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Var, flow
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
-from vswitchctl.pipeline.tables import LAN_FROM, OUTPUT, Table
+from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, OUTPUT, Table
 
 SHARED_REPLIES = 0x037600000002
 """The destination of the replies that the active host shares, which is a locally administered group."""
@@ -71,7 +71,7 @@ def request_flows(ports: Sequence[SwitchPort], gateways: Sequence[LanGateway]) -
             forged: Match = {OUT_PORT: port.ofport, f.ETH_DST: SHARED_REPLIES}
             yield flow(OUTPUT, FORGED, forged, cookie=cookie(port.owner))
         for gateway in on_port:
-            yield from _peer_request_flows(gateway, next_table_of(port))
+            yield from _peer_request_flows(gateway)
             if _may_name_gateway(gateway):
                 yield from _active_flows(gateway, next_table_of(port))
             else:
@@ -98,21 +98,25 @@ def _send_back(gateway: LanGateway, *changes: Action) -> Action:
     return clone(*changes, *sender, *tagging, in_port())
 
 
-def _peer_request_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:
-    """Yield the flows that receive other hosts' requests, from which no endpoint may learn their MACs."""
+def _peer_request_flows(gateway: LanGateway) -> Iterator[Flow]:
+    """Yield the flows that receive other hosts' requests, from which no endpoint may learn their MACs.
+
+    The requests skip the uplink's limits, because the flood of a rewritten frame must meet no meter (see
+    `apart`).
+    """
     as_local_gateway = set_field(f.ARP_SHA, gateway.gateway)
     for address in _ipv4_addresses(gateway):
         of_active: Match = {**_REQUEST, f.ARP_SPA: address}
-        yield _from_lan(gateway, {**of_active, f.ETH_DST: f.BROADCAST_MAC}, [as_local_gateway], next_table)
+        yield _from_lan(gateway, {**of_active, f.ETH_DST: f.BROADCAST_MAC}, [as_local_gateway], CT_FROM)
         # A unicast request is the probe of a next hop, whose reply must return to the host that counts it.
         as_standby = set_field(f.ARP_SPA, standby_sender(gateway.mac))
-        yield _from_lan(gateway, {**of_active, f.ETH_DST: _UNICAST}, [as_standby], next_table)
+        yield _from_lan(gateway, {**of_active, f.ETH_DST: _UNICAST}, [as_standby], CT_FROM)
 
         of_standby: Match = {**_REQUEST, f.ARP_SPA: STANDBY_SENDERS, f.ARP_THA: address}
         actions = [set_field(f.ARP_SPA, address), set_field(f.ARP_THA, 0)]
         if _may_name_gateway(gateway):
             actions.append(_send_back(gateway))
-        yield _from_lan(gateway, of_standby, [*actions, as_local_gateway], next_table)
+        yield _from_lan(gateway, of_standby, [*actions, as_local_gateway], CT_FROM)
 
 
 def _active_flows(gateway: LanGateway, next_table: Table) -> Iterator[Flow]:

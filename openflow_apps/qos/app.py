@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 
+from openflow_apps.lan.link_local import STANDBY_SENDERS
 from openflow_apps.qos import packet_in_shares, storm_control
 from openflow_apps.switching.learning import NEIGHBOUR_MESSAGES
 from vswitchctl.model.flow import Flow
@@ -24,8 +25,13 @@ from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.fields import (
+    ARP_OP,
+    ARP_REQUEST,
+    ARP_SHA,
+    ARP_SPA,
     ETH_SRC,
     ETH_TYPE,
+    ETH_TYPE_ARP,
     ETH_TYPE_IPV4,
     ETH_TYPE_IPV6,
     IN_PORT,
@@ -224,6 +230,11 @@ def _gateway_flows(owner: Owner, tag: int, gateway: int) -> Iterator[Flow]:
     for message in NEIGHBOUR_MESSAGES:
         match: Match = {NETWORK: tag, ETH_SRC: gateway, **message}
         yield flow(QOS_TO, FROM_GATEWAY, match, goto=NEXT, cookie=cookie(owner))
+    # The uplink also rewrites the requests of the gateway's other hosts (see `lan/arp_requests.py`).
+    request: Match = {NETWORK: tag, ETH_TYPE: ETH_TYPE_ARP, ARP_OP: ARP_REQUEST}
+    rewritten: tuple[Match, ...] = ({ARP_SHA: gateway}, {ARP_SPA: STANDBY_SENDERS})
+    for sender in rewritten:
+        yield flow(QOS_TO, FROM_GATEWAY, {**request, **sender}, goto=NEXT, cookie=cookie(owner))
 
 
 def _port_part(port: SwitchPort) -> Part:

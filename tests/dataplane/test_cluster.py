@@ -242,8 +242,9 @@ def test_a_copy_holds_everything_and_takes_its_place_again(three: list[Host], tm
         stored = there.write(rich(), {"topology": "rich.yaml:1"})
         there.add_token(StoredToken("1", "monitoring", Role.VIEWER, digest="d", created=1))
         tokens = there.tokens()
+        there.add_token(StoredToken("2", "revoked", Role.VIEWER, digest="e", created=2))
         second.upkeep.backup(copy)
-        there.remove_token("1")
+        there.remove_token("2")
         assert stat.S_IMODE(copy.stat().st_mode) == 0o600
         there.delete("rich")
         there.write(lans("later"), {})

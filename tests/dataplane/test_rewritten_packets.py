@@ -89,6 +89,9 @@ def frames(gateway: str) -> Iterator[bytes]:
             ends = (source, target, f"fd00:1::{own}", f"fd00:1::{wanted}")
             yield icmpv6(*ends, 135, neighbour(f"fd00:1::{wanted}", (1, source)))
             yield icmpv6(*ends, 136, neighbour(f"fd00:1::{own}", (2, source)))
+        # A standby host of the gateway asks from a link-local address, on behalf of the gateway's.
+        asked = arp(source, op=1, sha=source, spa="169.254.255.7", tpa="10.1.0.50", dst=target)
+        yield asked[:32] + bytes.fromhex("00000a010001") + asked[38:]
         for network in (1, 2):
             yield ipv4(source, target, "10.1.0.11", f"10.{network}.0.1", 1, b"\x08\0\xf7\xff" + bytes(4))
             yield icmpv6(source, target, "fd00:1::11", f"fd00:{network}::1", 128, bytes(4))
