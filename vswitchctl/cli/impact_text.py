@@ -49,7 +49,8 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
 
 def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
     mark = "+" if line.gained else "-"
-    yield f"  {mark} {line.summary}: {pairs_text(line)}"
+    condition = ", once the VM joins" if line.absent_vm else ""
+    yield f"  {mark} {line.summary}: {pairs_text(line)}{condition}"
     yield (
         f"      {_format_reason(line.reason, line.line)}; before: "
         f"{_format_reason(line.before, line.before_line)}"

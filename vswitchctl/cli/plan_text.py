@@ -172,18 +172,26 @@ def _changed_traffic_lines(
     changes: Sequence[TrafficChange], *, verbose: bool, is_plan: bool
 ) -> Iterator[Line]:
     """Yield the lines of short sections, and summarize long ones. No opening to the outside is left out."""
-    openings = [change for change in changes if _is_opening(change)]
+    today = [change for change in changes if not change.absent_vm]
+    later = [change for change in changes if change.absent_vm]
+    openings = [change for change in today if _is_opening(change)]
     open_to_all = [change for change in openings if change.source == "outside"]
     open_to_some = [change for change in openings if change.source != "outside"]
-    losses = [change for change in changes if not change.gained and not change.new_subnet]
+    losses = [change for change in today if not change.gained and not change.new_subnet]
     hidden = [change for change in changes if change.new_subnet]
-    other_gains = [change for change in changes if change.gained and not _is_opening(change)]
+    other_gains = [change for change in today if change.gained and not _is_opening(change)]
+    later_openings = [change for change in later if _is_opening(change)]
+    later_losses = [change for change in later if not change.gained and not change.new_subnet]
+    later_gains = [change for change in later if change.gained and not _is_opening(change)]
     sections = (
         _TrafficSection("gained", "bold yellow", limit=MAX_LINES, changes=open_to_all),
+        _TrafficSection("once the VM joins, gained", "bold yellow", limit=MAX_LINES, changes=later_openings),
         _TrafficSection("gained", "bold yellow", limit=FEW_LINES, changes=open_to_some),
         _TrafficSection("lost", "red", limit=FEW_LINES, changes=losses),
         _TrafficSection("gained", "green", limit=FEW_LINES, changes=other_gains),
         _TrafficSection("lost", "", limit=FEW_LINES, changes=hidden),
+        _TrafficSection("once the VM joins, lost", "", limit=FEW_LINES, changes=later_losses),
+        _TrafficSection("once the VM joins, gained", "", limit=FEW_LINES, changes=later_gains),
     )
     is_shortened = False
     for section in sections:

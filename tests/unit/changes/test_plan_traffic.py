@@ -382,12 +382,11 @@ def plain_lines(old: str | None, new: str) -> list[str]:
 
 def test_a_first_plan_names_the_opening_and_summarizes_the_rest() -> None:
     _, first, *rest, last = plain_lines(None, (TOPOLOGIES / "web-shop.yaml").read_text())
-    assert (
-        first == "gained tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
-    )
+    opening = "tcp 443: outside → VM web/web1 in port group web/default, NAT address 198.51.100.10"
+    assert first == f"once the VM joins, gained {opening}"
     sources = "the LAN of network web, the LAN of network db"
     assert f"gained up to all traffic: {sources} → network db" in rest
-    assert len(rest) == 8
+    assert len(rest) == 10
     assert last.startswith("This is a summary of 29 lines; --impact gives details")
 
 

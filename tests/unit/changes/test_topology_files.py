@@ -302,7 +302,11 @@ def test_a_change_of_comments_is_a_generation_that_a_rollback_undoes(shop):
         "only the text changed",
         "to generation 1: only the text changed",
     ]
-    assert [shop.text(number) for number in (1, 2, 3)] == [TEXT, "# Owned by the firewall team\n" + TEXT, TEXT]
+    assert [shop.text(number) for number in (1, 2, 3)] == [
+        TEXT,
+        "# Owned by the firewall team\n" + TEXT,
+        TEXT,
+    ]
 
 
 def test_the_same_text_is_no_change_even_under_another_path_or_after_a_small_write(shop):

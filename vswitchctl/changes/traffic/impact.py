@@ -30,10 +30,11 @@ def with_traffic(view: ImpactView, summary: TrafficSummary, old: Stored | None, 
     """Add the traffic to the impact on the hosts."""
     listed = [(line, _list_kinds(line)) for line in summary.lines]
     lines = tuple(_describe_line(line, kinds, old or new, new) for line, kinds in listed[:MAX_LINES])
+    today = [(line, kinds) for line, kinds in listed if not line.change.absent_vm]
     return view.model_copy(
         update={
-            "gained": sum(line.change.pairs * len(kinds) for line, kinds in listed if line.change.gained),
-            "lost": sum(line.change.pairs * len(kinds) for line, kinds in listed if not line.change.gained),
+            "gained": sum(line.change.pairs * len(kinds) for line, kinds in today if line.change.gained),
+            "lost": sum(line.change.pairs * len(kinds) for line, kinds in today if not line.change.gained),
             "ending": sum(line.ending * len(kinds) for line, kinds in listed),
             "lines": lines,
             "more": len(listed) - len(lines),

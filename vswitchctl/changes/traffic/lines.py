@@ -32,7 +32,7 @@ _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
 
 MAX_INVOLVED: Final = 5
 
-_MERGED_FIELDS: Final = {"source", "to", "pairs", "involved", "ports"}
+_MERGED_FIELDS: Final = {"source", "to", "pairs", "involved", "ports", "absent_vm"}
 
 _KIND_WORDS: Final = {
     AddressKind.PRIMARY: "",
@@ -209,6 +209,7 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         inside_port=path.inside_port,
         certain=subject.is_certain and not is_doubtful,
         new_subnet=moves_inside and not subject.gained,
+        absent_vm=_are_absent_vms(senders) or _are_absent_vms(receivers),
         involved=_find_involved((receiver, receivers), (sender, senders)),
         all_traffic=path.kind <= AddressKind.OTHER and is_all_traffic(services),
         any_address=subject.senders.is_widened or subject.receivers.is_widened,
@@ -217,6 +218,11 @@ def _make_line(subject: _Subject, services: Ranges, example: Difference) -> Line
         change.pairs if _stays(sender) and _stays(receiver) and not is_future and not subject.gained else 0
     )
     return Line(change, example, pair, services, _KIND_WORDS[path.kind], is_future, ending)
+
+
+def _are_absent_vms(stations: Iterable[Station]) -> bool:
+    """Check whether all stations only stand for VMs that the file names."""
+    return all(station.is_stand_in and station.node for station in stations)
 
 
 def _moves_inside(group: Group, ids: Ranges) -> bool:
@@ -315,7 +321,10 @@ def _merge(lines: Iterable[Line]) -> Iterable[Line]:
         ports = tuple(sorted({*first.change.ports, *line.change.ports}))  # The IP versions can differ.
         if not first.change.ports or not line.change.ports:
             ports = ()
-        first.change = first.change.model_copy(update={"involved": involved, "ports": ports})
+        absent_vm = first.change.absent_vm and line.change.absent_vm
+        first.change = first.change.model_copy(
+            update={"involved": involved, "ports": ports, "absent_vm": absent_vm}
+        )
         if first.is_future != line.is_future:
             first.change = first.change.model_copy(update={"later_vms": True})
         elif first is not line:

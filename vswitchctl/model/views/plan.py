@@ -137,6 +137,10 @@ class ChangedPairs(View):
     new_subnet: bool = Field(
         False, description="True if a loss concerns only outside addresses that now belong to a new network."
     )
+    absent_vm: bool = Field(
+        False,
+        description="True if nothing changes today, because the traffic is that of a VM that has not joined.",
+    )
     later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
     all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")
     any_address: bool = Field(

@@ -22,6 +22,9 @@ MAX_DOMAIN_NAME = 255
 The type `DomainName` in `model.document.value_types` has the same limit.
 """
 
+_PORTS = re.compile(r"\d+([-,]\d+)*")
+_MISTYPED_MAC = re.compile(r"[^:]+(:\w{1,3}){4,5}")
+
 _ADDRESS_REMEDY = (
     "write the endpoint's name. To use the address itself, write it under 'addresses' in a group, under "
     "'cidr' in an ACL rule, or alone as the target of NAT or of a DNS record"
@@ -56,6 +59,14 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
         yield Issue(path, f"{shown(text)} is not a valid reference to a VM", remedy)
     elif not named_ends(subject.topology, text):
         yield from _network_issues(subject, name.network, path)
+        if "*" in domain:
+            yield Issue(
+                path,
+                f"{shown(text)} means a VM with exactly that name, because a reference has no wildcards",
+                "name one VM. To select several, use a network, a port group or a group",
+                concern=concerning("wildcard-in-name", domain),
+                is_tightened=True,
+            )
         if is_address(domain):
             message = f"{shown(text)} means a VM whose name is {domain}, and not the VM with that address"
             yield Issue(
@@ -67,13 +78,35 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
             )
 
 
+def check_no_suffix(name: VmName, path: Path) -> Iterator[Issue]:
+    """Refuse a forward's target in which the text after a colon is neither a port nor a MAC address."""
+    domain, colon, suffix = name.domain_name.partition(":")
+    if colon:
+        yield Issue(
+            path,
+            f"the target port {shown(suffix)} is not a port number",
+            f"write one number, as in {shown(f'{name.network}/{domain}:80')}. To forward a range of ports, "
+            "omit the target port",
+            concern=concerning("port-in-name", name.domain_name),
+            is_tightened=True,
+        )
+
+
 def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
     """Refuse a VM reference that ends in a port number, as in 'web/vm1:80'.
 
     A port number is valid only in the target of a port forward.
     """
     domain, colon, port = name.domain_name.rpartition(":")
-    if colon and port.isdecimal():
+    if colon and _MISTYPED_MAC.fullmatch(name.domain_name):
+        yield Issue(
+            path,
+            f"{shown(name.domain_name)} ends in a text that is not a MAC address",
+            "write the NIC as NETWORK/DOMAIN:MAC, with six pairs of hexadecimal digits",
+            concern=concerning("port-in-name", name.domain_name),
+            is_tightened=True,
+        )
+    elif colon and _PORTS.fullmatch(port):
         message = (
             "a port number is allowed only in the target of a port forward. In this place, vswitchctl "
             f"reads all of {shown(name.domain_name)} as the VM name, including the final number"

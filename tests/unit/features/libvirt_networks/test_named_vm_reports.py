@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
 from vswitchctl.model.views.health import Health
 from vswitchctl.model.views.plan import PlanView
+from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.tenants import extract_tenant_part
 
 WEB1, APP1 = member(1, "web1"), member(2, "app1", portgroup="app")
@@ -32,6 +33,35 @@ def plan_lines(capsys):
         return capsys.readouterr().out.splitlines()
 
     return lines
+
+
+def test_a_mistyped_name_in_a_rule_or_an_assertion_gets_its_correction_and_loses_nothing_today(plan_lines):
+    deny = "    - {direction: in, action: deny, from: {interface: web/WEB1}}\n"
+    assertion = "expect: {never: [{from: {interface: web/wbe1}, to: {network: lab}}]}\n"
+    allow_all = ("acls:\n  db:\n", "acls:\n  db:\n    - {direction: in, action: allow}\n")
+    mistyped = edited_text(allow_all, ("acls:\n  db:\n", f"acls:\n  db:\n{deny}")) + assertion
+    lines = plan_lines(named(WEB1, text=edited_text(allow_all)), named(WEB1, text=mistyped))
+    notes = [line for line in lines if line.endswith("did you mean 'web/web1'?")]
+    assert [note.split()[3] for note in notes] == ["web/WEB1", "web/wbe1"]
+    losses = [line for line in lines if " lost " in line]
+    assert losses and all(line.startswith("  once the VM joins, lost") for line in losses)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("web1:80", "web1:79-81", "'79-81' is not a port number"),
+        ("web1:80", "web1:http", "'http' is not a port number"),
+        ("web1:80", "web1:79:81", "is not a port number"),
+        ("web1:80", "web1:", "is not a port number"),
+        ("[web/web1]", '["web/web1:79-81"]', "only in the target of a port forward"),
+        ("[web/web1]", '["web/web1:52:54:00:aa:0g"]', "not a MAC address"),
+        ("[web/web1]", '["web/web*"]', "no wildcards"),
+    ],
+)
+def test_an_invalid_reference_does_not_become_the_name_of_a_future_vm(old, new, message):
+    (error,) = load_text(edited_text((old, new)), "yaml", "shop.yaml").errors
+    assert message in error.message
 
 
 def test_a_plan_without_changes_lists_the_unmatched_names_and_stays_empty(plan_lines):
